@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+import numpy as np
+from numpy.typing import NDArray
+
 from core.market.events import MarketData
 from core.model.text.formats import TimeForm, format_time
 
@@ -19,6 +22,19 @@ def step_time_ns(data: MarketData, step: int) -> int:
 def close_time_ns(data: MarketData, step: int) -> int:
     """Return `step_time_ns`, also for the bars before a live session's start, whose steps are negative."""
     return step_time_ns(data, max(step, 0)) + min(step, 0) * data.spec.step_ms * 1_000_000
+
+
+def open_times_ns(data: MarketData) -> NDArray[np.int64]:
+    """Return the time of each row's opening price, for `bar_time`. A bar that has only a date opens on that date."""
+    times_ns = data.ts_ns
+    length_ns = data.shift_ns or int(np.median(np.diff(times_ns)))
+    if data.spec.step_label == "day" and is_date(times_ns.item(0)):
+        is_end = data.has_end_times and not data.shift_ns  # `bar_time` takes a shift back by itself.
+    else:
+        is_end = bool(data.shift_ns) or length_ns < _DAY_NS
+    opens_ns = times_ns - (length_ns if is_end and data.has_opens else 0)
+    opens_ns[1:] = np.maximum(opens_ns[1:], times_ns[:-1])
+    return opens_ns
 
 
 def market_time(time_ns: int, *, daily: bool | None = None, with_zone: bool = False) -> str:

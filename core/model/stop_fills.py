@@ -24,8 +24,18 @@ def stop_fill_ticks(
 
 
 def target_fill_ticks(side: int, target_ticks: int, *bar_ticks: int) -> int | None:
-    """Return the price at which a bar reaches a target, or None. The arguments are those of `stop_fill_ticks`.
-
-    A bar does not show whether its high or its low came first, so callers let a stop that it reaches come first.
-    """
+    """Return the price at which a bar reaches a target, or None. The arguments are those of `stop_fill_ticks`."""
     return stop_fill_ticks(-side, target_ticks, *bar_ticks)
+
+
+def is_target_first(side: int, trigger_ticks: int, target_ticks: int, *bar_ticks: int) -> bool:
+    """Return whether a bar reaches a position's target before its stop. A `trigger_ticks` of 0 is no stop.
+
+    The open comes first. A bar does not show whether its high or its low came next, so after the open the stop counts.
+    """
+    for prices in ((bar_ticks[0],) * 4, bar_ticks):
+        if trigger_ticks and stop_fill_ticks(side, trigger_ticks, *prices) is not None:
+            return False
+        if target_fill_ticks(side, target_ticks, *prices) is not None:
+            return True
+    return False

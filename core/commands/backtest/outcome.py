@@ -15,10 +15,10 @@ from core.commands.backtest.levels import Levels
 from core.commands.backtest.period import Period, time_text
 from core.exchanges.local.settings import ExchangeSettings
 from core.market.events import MarketData, PanelEvents, TickEvents
-from core.market.market_time import bar_time
+from core.market.market_time import bar_time, open_times_ns
 from core.model.closed_trades import TRANSFER_REASON, reason_word
 from core.model.equity import buy_and_hold, largest_drawdown
-from core.model.market.spec import scaled
+from core.model.market.spec import scaled_one
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.text.plain_text import Cell
@@ -136,8 +136,7 @@ class BacktestOutcome:
     @property
     def has_opens(self) -> bool:
         """Whether the data has opening prices; without them, `next-open` fills at the next close."""
-        events = self.data.events
-        return not isinstance(events, PanelEvents) or (events.rest is not None and not events.lacks_opens)
+        return self.data.has_opens
 
     @property
     def fee_bps(self) -> float:
@@ -161,19 +160,33 @@ class BacktestOutcome:
         causes = self.data.causes
         return np.full(len(steps), True if causes is None else causes[self.period.first + steps, at] == 0)
 
+    @cached_property
+    def _market_ticks(self) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
+        """The price around which each order was quoted, and whether that was the open of its bar."""
+        orders = self.orders
+        opens, closes = np.empty((2, len(orders)), np.int64)
+        for at in range(len(self.data.spec.instruments)):
+            is_own = orders["instrument"] == at
+            opens[is_own], _, _, closes[is_own] = self.prices(orders["fill_step"][is_own], at)
+        is_later = orders["fill_step"] > orders["step"]
+        ticks = np.where(is_later, opens, closes)
+        ticks[list(self.stop_prices)] = list(self.stop_prices.values())
+        return ticks, is_later & (ticks == opens)
+
+    @cached_property
+    def fill_times_ns(self) -> NDArray[np.int64]:
+        """The time at which each order traded. A fill between a bar's open and its close has the time of the close."""
+        rows = self.period.first + self.orders["fill_step"]
+        _, is_at_open = self._market_ticks
+        return np.where(is_at_open, open_times_ns(self.data)[rows], self.data.ts_ns[rows])
+
     def spread_charged_bps(self) -> float | None:
         """Return twice the mean distance of the fills from the bar's price, weighted by value; None without fills."""
-        paid = worth = 0.0
-        stop_prices = np.zeros(len(self.orders), np.int64)
-        stop_prices[list(self.stop_prices)] = list(self.stop_prices.values())
-        for at in range(len(self.data.spec.instruments)):
-            indices = np.flatnonzero(self.orders["instrument"] == at)
-            orders = self.orders[indices]
-            opening, _, _, close = self.prices(orders["fill_step"], at)
-            prices = np.where(orders["fill_step"] > orders["step"], opening, close)
-            values = orders["filled_lots"] * np.where(stop_prices[indices], stop_prices[indices], prices)
-            paid += float((orders["side"] * (orders["value_quanta"] - values)).sum(dtype=np.float64))
-            worth += float(values.sum(dtype=np.float64))
+        orders = self.orders
+        ticks, _ = self._market_ticks
+        values = orders["filled_lots"] * ticks
+        paid = float((orders["side"] * (orders["value_quanta"] - values)).sum(dtype=np.float64))
+        worth = float(values.sum(dtype=np.float64))
         return round(2e4 * paid / worth, 4) if worth else None
 
     def buy_and_hold(self) -> NDArray[np.float64]:
@@ -206,7 +219,8 @@ class BacktestOutcome:
         start["filled_lots"] = [lots for lots, _ in self.holdings.values()]
         start["value_quanta"] = [cost for _, cost in self.holdings.values()]
         filled = np.flatnonzero(self.orders["filled_lots"])
-        filled = filled[np.lexsort((self.orders["instrument"][filled], self.orders["fill_step"][filled]))]
+        keys = np.array([self.orders["instrument"], self.fill_times_ns, self.orders["fill_step"]])
+        filled = filled[np.lexsort(keys[:, filled])]
         orders = np.concatenate([start, self.orders[filled]])
         at = orders["instrument"]
         lot_sizes = np.array(spec.lot_sizes)[at]
@@ -214,7 +228,7 @@ class BacktestOutcome:
         return map(
             TripFill,
             np.array(spec.symbols, object)[at].tolist(),
-            self.data.ts_ns[self.period.first + orders["fill_step"]].tolist(),
+            [self.data.ts_ns.item(self.period.first)] * len(start) + self.fill_times_ns[filled].tolist(),
             orders["fill_step"].tolist(),
             (orders["side"] * orders["filled_lots"] * lot_sizes).tolist(),
             (orders["value_quanta"] / orders["filled_lots"] * np.array(spec.tick_sizes)[at]).tolist(),
@@ -288,18 +302,13 @@ class BacktestOutcome:
         """Yield a row of `ORDER_COLUMNS` for each order, with quantities in units and money in the quote currency."""
         data, first, spec = self.data, self.period.first, self.data.spec
         symbols = spec.symbols
-        for row in self.orders:
-            step, at, side, lots, limit, reason, fill_step, state, filled, value, fee = row.item()
+        for row, fill_ns in zip(self.orders, self.fill_times_ns, strict=True):
+            step, at, side, lots, limit, reason, _, state, filled, value, fee = row.item()
             tick, lot = spec.tick_sizes[at], spec.lot_sizes[at]
             yield (
                 *(step, time_text(data, first + step), symbols[at], "buy" if side > 0 else "sell"),
-                *(_amount(lots, lot), _amount(limit, tick) if limit else None, str(ORDER_STATES[state])),
-                *(time_text(data, first + fill_step) if filled else None, _amount(filled, lot)),
-                *(_amount(value / filled, tick) if filled else None, _amount(fee, spec.quantum)),
+                *(scaled_one(lots, lot), scaled_one(limit, tick) if limit else None, str(ORDER_STATES[state])),
+                *(bar_time(data, int(fill_ns)) if filled else None, scaled_one(filled, lot)),
+                *(scaled_one(value / filled, tick) if filled else None, scaled_one(fee, spec.quantum)),
                 reason_word(reason),
             )
-
-
-def _amount(count: float, unit: float) -> float:
-    """Convert a number of ticks, lots or quanta to a price, a quantity or an amount of money."""
-    return float(scaled(np.asarray(count), unit))

@@ -17,7 +17,7 @@ from core.commands.backtest.skipping import Holdings
 from core.exchanges.local.settings import Halt
 from core.market.events import MarketData, PanelEvents
 from core.model.proposals import Reason
-from core.model.stop_fills import stop_fill_ticks, target_fill_ticks
+from core.model.stop_fills import is_target_first, stop_fill_ticks, target_fill_ticks
 from core.model.stops import NO_DISTANCES, Distances, level_ticks, levels_of
 
 
@@ -75,24 +75,24 @@ class BarStops:
         return order._replace(quantity_lots=lots) if order.side == stop.side and lots > 0 else None
 
     def trigger(self, held: Holdings, *, at_open: bool) -> list[Triggered]:
-        """Return the exits that the bar triggers, or with `at_open`, the stops at its open. Each fires once per bar."""
+        """Return the exits that the bar triggers, or with `at_open`, only its open. Each fires once per bar."""
         stops = self._stops(held)
         if not stops:
             return []
-        events = self._data.events
-        bars = events.bars(held.row)
+        bars = self._data.events.bars(held.row)
         # Without opens, an order fills at the close, and so after the bar's high and low.
-        has_one_price = at_open or (isinstance(events, PanelEvents) and events.lacks_opens)
+        has_one_price = at_open or not self._data.has_opens
         prices = [bars.open] * 4 if has_one_price else [bars.open, bars.high, bars.low, bars.close]
         opens, highs, lows, closes = (each.tolist() for each in prices)
         step = held.row - self._data.layout.first_trading_row
         triggered = []
         for at, side, trigger_ticks, reason, target_ticks in stops:
             bar = (opens[at], highs[at], lows[at], closes[at])
-            price_ticks = stop_fill_ticks(-side, trigger_ticks, *bar) if trigger_ticks else None
-            if price_ticks is None and target_ticks and not at_open:
+            if target_ticks and is_target_first(-side, trigger_ticks, target_ticks, *bar):
                 price_ticks = target_fill_ticks(-side, target_ticks, *bar)
                 reason = Reason.TAKE_PROFIT.value
+            else:
+                price_ticks = stop_fill_ticks(-side, trigger_ticks, *bar) if trigger_ticks else None
             if price_ticks is None or not self._is_trading(at, step):
                 continue
             earlier = self._fired.get(at)

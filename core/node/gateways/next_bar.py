@@ -1,7 +1,7 @@
 """Finds the stop orders that a recording's next bar reaches, so that the other bars cost no request to the venue.
 
-A position has one order at a time. That is its target's if the next bar reaches the target and not the stop. The result
-is that of two orders of which the stop comes first, and no strategy learns of the bar early.
+A position has one order at a time. That is its target's if the next bar reaches the target first. The result
+is that of two resting orders, and no strategy learns of the bar early.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from core.model.proposals import Reason
 from core.model.state.machine import SwarmState
 from core.model.state.stops import WantedStop
 from core.model.state.wanted_stops import wanted_stops, wanted_targets
-from core.model.stop_fills import stop_fill_ticks, target_fill_ticks
+from core.model.stop_fills import is_target_first, stop_fill_ticks, target_fill_ticks
 
 
 def is_between_steps(state: SwarmState) -> bool:
@@ -27,9 +27,8 @@ def stops_for_next_bar(state: SwarmState, data: MarketData) -> list[WantedStop]:
         bars = _next_bars(state, data)
         for target in targets:
             at = target.instrument
-            stop = wanted.get(at)
-            is_stopped = stop is not None and stop_fill_ticks(stop.side, stop.trigger_ticks, *bars[at]) is not None
-            if not is_stopped and target_fill_ticks(target.side, target.trigger_ticks, *bars[at]) is not None:
+            trigger_ticks = wanted[at].trigger_ticks if at in wanted else 0
+            if is_target_first(target.side, trigger_ticks, target.trigger_ticks, *bars[at]):
                 wanted[at] = target
     return sorted(wanted.values())
 

@@ -5,19 +5,22 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from typing import Final
 
 import msgspec
+import numpy as np
+from numpy.typing import NDArray
 
 from core.exchanges.local.events import OrderAccepted, StepAdvanced, Traded, VenueEvent
 from core.exchanges.local.journal import TRADER
 from core.market.feed import Feed
-from core.market.market_time import close_time_ns, is_date, step_time_ns
+from core.market.market_time import close_time_ns, is_date, open_times_ns, step_time_ns
 from core.model.closed_trades import reason_word
 from core.model.orders import STOP_PREFIX
 from core.model.orders.reports import ExternalEvent, Transfer
 from core.model.orders.rules import OrderGrid
+from core.model.proposals import Reason
 from core.model.scale import scale_of
 from core.observe.ledger.records import BEFORE_ALL_STEPS, ZERO, Commission, Entry, Kind
 from core.observe.ledger.session_closes import SessionCloses
@@ -171,7 +174,7 @@ class EntryWriter:
         quantum = self.scale.quantum.step
         entry = Entry(
             kind=Kind.FILL,
-            time_ns=self._time_ns(unix_ns, self.step),
+            time_ns=self._fill_time_ns(order, unix_ns),
             after_step=after_step,
             bar=after_step + 1 if self._is_live else self.step,
             symbol=self.scale.instruments[at],
@@ -187,6 +190,19 @@ class EntryWriter:
             commission=None if trade.commission is None else Commission(*trade.commission),
         )
         self.entries.append(entry)
+
+    def _fill_time_ns(self, order: _Order, unix_ns: int) -> int:
+        """Return the time of a fill. On a recording, a stop or target that a bar's open has passed trades then."""
+        if order.trigger_ticks and not self._is_live:
+            row = self.data.layout.row_of(self.step)
+            direction = -order.side if self._reasons.get(order.name) == Reason.TAKE_PROFIT else order.side
+            if direction * (self.data.events.bars(row).open[order.instrument] - order.trigger_ticks) >= 0:
+                return self._open_times_ns.item(row) - self.shift_ns
+        return self._time_ns(unix_ns, self.step)
+
+    @cached_property
+    def _open_times_ns(self) -> NDArray[np.int64]:
+        return open_times_ns(self.data)
 
     def _time_ns(self, unix_ns: int, step: int) -> int:
         return unix_ns if unix_ns and self._is_live else self._close_ns(step)

@@ -82,6 +82,49 @@ def test_a_target_fills_at_its_level_or_a_better_open_and_the_same_signal_stays_
 
 
 @both_fills
+@pytest.mark.parametrize(("side", "bar"), [(1, (115, 116, 90, 92)), (-1, (85, 110, 84, 108))])
+def test_an_open_beyond_the_target_comes_before_the_stop(tmp_path: Path, fill: str, side: int, bar: Bar) -> None:
+    outcome = run(holding(side, take_profit=0.1), prices(tmp_path, QUIET, bar), fill)
+    assert exits(outcome) == [(2, bar[0], "take profit")]
+
+
+def test_an_open_beyond_the_target_comes_before_a_purchase_that_would_move_it(tmp_path: Path) -> None:
+    strategy = strategy_of(lambda market: Weights([0.05 if market.step else 0.01], take_profit=0.1, **STOP))
+    assert exits(run(strategy, prices(tmp_path, QUIET, (115, 116, 90, 92)))) == [(2, 115, "take profit")]
+
+
+@pytest.mark.parametrize(
+    ("fill", "bar", "reading", "times"),
+    [
+        ("next-open", QUIET, "", ["07:00", "12:00"]),
+        ("next-open", GAP, "", ["07:00", "08:00"]),
+        ("next-open", DIP, "", ["07:00", "09:00"]),
+        ("close", GAP, "", ["07:00", "08:00"]),
+        ("next-open", GAP, "times=end", ["06:00", "07:00"]),
+    ],
+)
+def test_a_fill_has_the_time_of_its_price(tmp_path: Path, fill: str, bar: Bar, reading: str, times: list[str]) -> None:
+    starts = np.datetime64("2020-03-01T06:00") + (np.arange(HISTORY + 6) - HISTORY) * np.timedelta64(1, "h")
+    bars = [*[QUIET] * (HISTORY + 2), bar, *[QUIET] * 3]
+    rows = (",".join(map(str, (start, *each))) for start, each in zip(starts, bars, strict=True))
+    data = tmp_path / "a.csv"
+    data.write_text("\n".join(["time,open,high,low,close", *rows]) + "\n", encoding="utf-8")
+    result = backtest(holding(1), data, fill=fill, data_reading=reading)
+    (trip,) = result.round_trip_rows
+    expected = [f"2020-03-01 {time}:00" for time in times]
+    assert [trip["entry_time"], trip["exit_time"]] == expected
+    assert [order["fill_time"] for order in result.order_rows] == expected
+
+
+def test_a_fill_at_the_open_after_a_night_has_the_time_of_that_open(tmp_path: Path) -> None:
+    starts = np.datetime64("2020-03-01T16:00") + (np.arange(HISTORY + 4) - HISTORY) * np.timedelta64(1, "h")
+    starts[HISTORY + 1 :] += np.timedelta64(16, "h")
+    data = tmp_path / "a.csv"
+    data.write_text("\n".join(["time,open,high,low,close", *(f"{start},100,101,99,100.01" for start in starts)]))
+    assert backtest(holding(1), data).round_trip_rows[0]["entry_time"] == "2020-03-02 09:00:00"
+
+
+@both_fills
 def test_a_lone_close_fills_at_that_close(tmp_path: Path, fill: str) -> None:
     data = write_bars(tmp_path / "a.csv", [100] * (HISTORY + 3) + [90, 100, 100])
     assert exits(run(holding(1), data, fill)) == [(3, 90, "stop loss")]
