@@ -60,10 +60,11 @@ def heat_map(search: Search) -> Picture:
     """Draw the Sharpe ratio for each pair of values of the first two parameters that vary."""
     (across, columns), (down, rows), *_ = search.varied.items()
     sharpe = np.full((len(rows), len(columns)), np.nan)
+    is_estimate = np.zeros(sharpe.shape, np.bool_)
     for trial in reversed(search.trials):  # The best trial of a cell comes last.
-        if trial.figures.get("orders") and not trial.figures["bankrupt"]:
-            cell = rows.index(trial.parameters[down]), columns.index(trial.parameters[across])
-            sharpe[cell] = trial.figures["sharpe"]
+        cell = rows.index(trial.parameters[down]), columns.index(trial.parameters[across])
+        sharpe[cell] = np.nan if trial.sharpe is None else trial.sharpe
+        is_estimate[cell] = trial.is_estimate
     best = search.trials[0].parameters
     row_px = min(_ROW_PX, _MAP_PX_MAX / len(rows))
     top_px = 3 * _LABEL_PX
@@ -74,7 +75,8 @@ def heat_map(search: Search) -> Picture:
     for at in range(0, len(rows), int(np.ceil(_LABEL_PX / row_px))):
         y = top_px + (at + 0.5) * row_px + 4
         parts.append(text(f"{rows[at]:g}", x=-8, y=y, text_anchor="end", class_="muted"))
-    parts += _cells(sharpe, (rows.index(best[down]), columns.index(best[across])), top_px, row_px)
+    chosen = rows.index(best[down]), columns.index(best[across])
+    parts += _cells(sharpe, is_estimate, chosen=chosen, top_px=top_px, row_px=row_px)
     margin = f"{max(len(f'{value:g}') for value in rows) + 2}ch"
     markup = element(
         "svg",
@@ -89,10 +91,19 @@ def heat_map(search: Search) -> Picture:
         " framed. Grey ones failed, went bankrupt or sent no order. If more than two parameters vary, each cell shows"
         " its best combination."
     )
+    if is_estimate.any():
+        caption += " Cells with ≈ or a dot are only estimated, because they could not be among the best."
     return Picture(markup, caption)
 
 
-def _cells(sharpe: NDArray[np.float64], chosen: tuple[int, int], top_px: float, row_px: float) -> list[str]:
+def _cells(
+    sharpe: NDArray[np.float64],
+    is_estimate: NDArray[np.bool_],
+    *,
+    chosen: tuple[int, int],
+    top_px: float,
+    row_px: float,
+) -> list[str]:
     """Draw a cell for each value of `sharpe`, which is float64[rows, columns], and frame the `chosen` one."""
     columns = sharpe.shape[1]
     most = np.nanmax(np.abs(sharpe), initial=0.01)
@@ -106,12 +117,15 @@ def _cells(sharpe: NDArray[np.float64], chosen: tuple[int, int], top_px: float, 
     for (row, column), value in np.ndenumerate(sharpe):
         if np.isnan(value):
             parts.append(box(row, column, class_="grid", stroke="var(--paper)"))
-            continue
-        colour = "good" if value > 0.0 else "bad"
-        parts.append(
-            box(row, column, class_=colour, fill_opacity=0.06 + 0.54 * abs(value) / most, stroke="var(--paper)")
-        )
-        if has_labels:
-            x = percent((column + 0.5) / columns)
-            parts.append(text(f"{value:.2f}", x=x, y=top_px + (row + 0.5) * row_px + 4, text_anchor="middle"))
+        else:
+            colour = "good" if value > 0.0 else "bad"
+            opacity = 0.06 + 0.54 * abs(value) / most
+            parts.append(box(row, column, class_=colour, fill_opacity=opacity, stroke="var(--paper)"))
+        x = percent((column + 0.5) / columns)
+        y = top_px + (row + 0.5) * row_px
+        if has_labels and not np.isnan(value):
+            mark = "≈" if is_estimate[row, column] else ""
+            parts.append(text(f"{mark}{value:.2f}", x=x, y=y + 4, text_anchor="middle"))
+        elif is_estimate[row, column]:
+            parts.append(element("circle", "", cx=x, cy=y, r=1, class_="muted"))
     return [*parts, box(*chosen, class_="stroke", stroke_width=2)]

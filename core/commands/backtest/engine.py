@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -26,7 +27,7 @@ from core.commands.backtest.signals import Signals
 from core.commands.backtest.skipping import Holdings, Skipper
 from core.commands.backtest.stops import BarStops
 from core.commands.backtest.time_limits import timed_load
-from core.commands.backtest.vectorised import SignalTable
+from core.commands.backtest.vectorised import SignalTable, is_vectorised
 from core.exchanges.local.recorded import ReplayedPrices, exchange_settings
 from core.market.events import MarketData, PanelEvents
 from core.market.layout import HISTORY
@@ -95,6 +96,7 @@ class Backtester:
         settings = settings.for_own_strategy()
         self.settings = settings
         self.fill = fill
+        self.given_class = strategy_class
         self._load_warnings: list[str] = []
         self._files: list[Path] = []
         if strategy_class is None:
@@ -114,6 +116,14 @@ class Backtester:
         self.data = self.terms.market_data(settings, recorded)
         self.exchange = exchange_settings(settings, scale_of(self.data.spec), self.terms.fees)
 
+    def with_classes(self, classes: list[type[Strategy]]) -> Backtester:
+        """Return a backtester for other copies of the strategies. It shares the data, and watches no files."""
+        other = copy.copy(self)
+        other.classes = classes
+        other.given_class = None
+        other._files = []
+        return other
+
     def checked(self, flag: str, name: str, value: float) -> float:
         """Return `value` as the int or float that the parameter `name` takes. Raises ConfigError, naming `flag`."""
         if name not in self.parameters:
@@ -124,6 +134,12 @@ class Backtester:
         except ValueError as error:
             raise ConfigError(f"{flag}: {error}") from None
         return checked
+
+    def values(self, parameters: Mapping[str, float]) -> dict[str, float]:
+        """Return every parameter's checked value; `parameters` override those of the settings."""
+        values = {name: each.default for name, each in self.parameters.items()}
+        values |= parse_parameters(self.settings.strategy_parameters) | dict(parameters)
+        return {name: self.checked("--strategy-parameters", name, value) for name, value in values.items()}
 
     def period(self, start: str = "", until: str = "") -> Period:
         """Return the bars to trade. Raises ConfigError if the dates leave too little history or too few bars."""
@@ -155,14 +171,9 @@ class Backtester:
 
         With `is_sampled`, the outcome has the samples that the repeat check needs.
         """
-        values = {name: each.default for name, each in self.parameters.items()}
-        values |= parse_parameters(self.settings.strategy_parameters) | dict(parameters or {})
-        checked = {name: self.checked("--strategy-parameters", name, value) for name, value in values.items()}
         with FileWatch(self._files) as files, generators_kept():
-            outcome = _Run(self, period, checked, is_sampled).trade(progress, files)
-        self._load_warnings += files.warnings()
-        self._files = []  # Watching takes milliseconds, so a search watches only its first run.
-        return replace(outcome, warnings=(*outcome.warnings, *self._load_warnings))
+            outcome = _Run(self, period, self.values(parameters or {}), is_sampled).trade(progress, files)
+        return replace(outcome, warnings=(*outcome.warnings, *self._load_warnings, *files.warnings()))
 
 
 def _source_of(strategy_class: type[Strategy]) -> StrategySource:
@@ -188,7 +199,6 @@ class _Run:
         self._period = period
         self._parameters = parameters
         self._data = period.of(backtester.data)
-        self._bars = BarHistory(self._data)
         self._ledger = Ledger(self._data, starting_portfolio(settings, spec))
         self._broker = Broker(spec, backtester.exchange, self._ledger.portfolio)
         self._books = ReplayedPrices(self._data) if spec.has_depth and backtester.fill is FillRule.CLOSE else None
@@ -221,7 +231,7 @@ class _Run:
     def _trade(self, progress: Progress | None, files: FileWatch) -> BacktestOutcome:
         backtester, data, period, signals = self._backtester, self._data, self._period, self._signals
         skipper, advance = Skipper(data, backtester.settings, self._limits, self._cuts), signals.advance
-        if signals.simple and backtester.classes[0].signals is Strategy.signals and not signals.simple.remembers:
+        if is_vectorised(signals):
             advance = SignalTable(signals, HISTORY).advance
         held = self._holdings(period.first, Tracks.undecided(len(data.spec.instruments)))
         said: Said
@@ -234,7 +244,7 @@ class _Run:
             due = skipper.due_row(held, said, plan, windows, held.row - first, until)
             return stops.last_quiet_row(held, due) if stops.is_active else due
 
-        for first, stop, windows in self._blocks():
+        for first, stop, windows in price_windows(data):
             recents = windows.closes
             while held.row < stop:
                 if stops.is_active:
@@ -373,21 +383,6 @@ class _Run:
             if fills:
                 tracks = tracks.stopped(order.instrument, -order.side, reason)
         return self._holdings(held.row, tracks)
-
-    def _blocks(self) -> Iterator[tuple[int, int, Windows]]:
-        """Yield the first row, the row after the last, and the price windows of each block of bars.
-
-        A window has as many closes as a swarm would keep. While fewer exist, the window grows with each bar.
-        """
-        first = self._period.first
-        full_length = HISTORY
-        bars = max(1, min(BARS_PER_BLOCK, CLOSES_PER_BLOCK // len(self._data.spec.instruments)))
-        while first < self._period.stop:
-            length = min(full_length, first + 1)
-            stop = min(first + (bars if length == full_length else 1), self._period.stop)
-            closes = self._bars.at(stop - 1).closes(length + stop - first - 1)
-            yield first, stop, Windows(closes, length, self._data.listed_counts(first, stop))
-            first = stop
 
     def _execute(self, plan: Plan, vetoes: list[int], said: Said, step: int, closes: list[int]) -> None:
         """Send the plan's orders to the broker, unless they are vetoed, and book the results.
@@ -530,6 +525,22 @@ class _Run:
             fits_s=tuple(duration for each in self._signals.fits for duration in each.durations_s),
             samples=self._signals.samples(),
         )
+
+
+def price_windows(data: MarketData) -> Iterator[tuple[int, int, Windows]]:
+    """Yield the first row, the row after the last, and the price windows of each block of the bars to trade.
+
+    A window has as many closes as a swarm would keep. While fewer exist, the window grows with each bar.
+    """
+    history = BarHistory(data)
+    first = data.layout.first_trading_row
+    bars = max(1, min(BARS_PER_BLOCK, CLOSES_PER_BLOCK // len(data.spec.instruments)))
+    while first < data.layout.steps_total:
+        length = min(HISTORY, first + 1)
+        stop = min(first + (bars if length == HISTORY else 1), data.layout.steps_total)
+        closes = history.at(stop - 1).closes(length + stop - first - 1)
+        yield first, stop, Windows(closes, length, data.listed_counts(first, stop))
+        first = stop
 
 
 def _amount_limits(limits: Limits) -> dict[Cut, int]:

@@ -1,47 +1,34 @@
-"""`--grid`: backtests every combination of parameters on the first part of the data, and the best one on the rest."""
+"""`--grid`: finds the best combination of parameters on the first part of the data, and backtests it on the rest."""
 
 from __future__ import annotations
 
 import math
-import uuid
-from collections.abc import Iterator
+from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from decimal import Decimal, InvalidOperation
-from functools import lru_cache
 from itertools import product
 from typing import Any, Final
 
-import psutil
-
 from core.commands.backtest.engine import Backtester, Progress
-from core.commands.backtest.live.terms import LiveTerms
-from core.commands.backtest.outcome import BacktestOutcome, FillRule
+from core.commands.backtest.outcome import BacktestOutcome
 from core.commands.backtest.period import BARS_MIN, Period, time_text
+from core.commands.backtest.search.estimate import can_estimate
+from core.commands.backtest.search.screen import TRIALS_EXACT, due_numbers
+from core.commands.backtest.search.trials import Task, Trial, Trials
+from core.commands.backtest.search.workers import DaskWorkers, LocalWorkers
 from core.commands.launch.sweep_run import RUNS_MAX
-from core.model.cores import usable_cores, usable_memory_bytes
-from core.model.market.errors import MarketDataError
 from core.model.parameter_names import is_parameter
-from core.session.process.module_command import hash_seed_exported
-from core.session.settings import ConfigError, Settings
+from core.session.settings import ConfigError
 from core.strategy.load import StrategyError
-from core.strategy.patterns.mining.workers import DaskCluster, LocalProcesses, WorkersError
-from core.strategy.user.tracebacks import WorkerError, user_traceback
+from core.strategy.patterns.mining.workers import WorkersError
+from core.strategy.user.tracebacks import WorkerError
 from net.bounded import shorten
 
 TRAIN_FRACTION: Final = 0.7
+_ESTIMATE_TASKS_MAX: Final = 200
+"""Estimates are sent to the workers in batches, because one can take less time than its message."""
 FORM: Final = "expected NAME=FIRST:LAST:STEP or NAME=A/B/C, such as fast=5:50:5,slow=100/200"
-
-
-@dataclass(frozen=True, slots=True)
-class Trial:
-    """The backtest of one parameter combination on the training period: its figures, or the error that stopped it."""
-
-    parameters: dict[str, float]
-    figures: dict[str, Any]
-    error: str = ""
-    traceback: str = ""
-    """The traceback of the strategy's exception, as text, because not every exception can be pickled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +38,14 @@ class Search:
     dates: tuple[str, str]
     """The times of the first and the last bar of the training period."""
     trials: tuple[Trial, ...]
-    """Best first: by descending Sharpe ratio, then trials without orders, bankrupt trials and failed trials."""
+    """Best first: by descending Sharpe ratio, then trials without orders, bankrupt trials and failed trials.
+
+    The first `TRIALS_EXACT` are never estimates.
+    """
+
+    @property
+    def estimated(self) -> int:
+        return sum(trial.is_estimate for trial in self.trials)
 
     @property
     def failed(self) -> tuple[Trial, ...]:
@@ -64,8 +58,12 @@ class Search:
         return {name: sorted(each) for name, each in values.items() if len(each) > 1}
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the value of the key `grid` in the output of `--json`."""
-        trials = [{"parameters": each.parameters, **each.figures, "error": each.error} for each in self.trials]
+        """Return the value of the key `grid` in the output of `--json`. Figures that an estimate lacks are None."""
+        trials = []
+        for each in self.trials:
+            figures = dict.fromkeys(self.trials[0].figures) | each.figures if each.is_estimate else each.figures
+            status = {"error": each.error, "estimated": each.is_estimate}
+            trials.append({"parameters": each.parameters, **figures, **status})
         start, until = self.dates
         return {"chosen": self.trials[0].parameters, "from": start, "until": until, "trials": trials}
 
@@ -145,31 +143,58 @@ def search(
 ) -> tuple[BacktestOutcome, Search]:
     """Choose the combination with the highest Sharpe ratio on the training period, and backtest it on the rest.
 
-    Without `processes`, every core is used. Raises ConfigError, and StrategyError if every combination fails.
+    `progress` starts again with each round. Raises ConfigError, and StrategyError if every combination fails.
     """
     train, test = split(period, train_fraction)
     every = combinations(backtester, grid)
-    finished: dict[int, Trial] = {}
-    total = len(every) * len(train) + len(test)
-    progress(0, total)
+    runner = Trials(backtester, train)
     try:
-        for number, trial in _trials(backtester, train, every, processes, scheduler):
-            finished[number] = trial
-            progress(len(finished) * len(train), total)
+        with closing(DaskWorkers(runner, scheduler) if scheduler else LocalWorkers(runner, processes)) as workers:
+            found = _Rounds(workers, every, progress).trials(is_screened=can_estimate(backtester))
     except WorkersError as error:
         raise ConfigError(f"--grid: {error}") from None
     # Ties go to the earlier combination, so that the choice does not depend on which worker finished first.
-    trials = sorted((finished[number] for number in range(len(every))), key=_rank)
+    trials = sorted(found, key=_rank)
     if trials[0].error:
         raise StrategyError(
             f"the backtest failed for every parameter combination of --grid; with {in_words(every[0])}: "
             f"{trials[0].error}"
         ) from (WorkerError(trials[0].traceback) if trials[0].traceback else None)
-    outcome = backtester.run(
-        test, trials[0].parameters, lambda done, _: progress(total - len(test) + done, total), is_sampled=True
-    )
+    outcome = backtester.run(test, trials[0].parameters, progress, is_sampled=True)
     data = backtester.data
     return outcome, Search((time_text(data, train.first), time_text(data, train.stop - 1)), tuple(trials))
+
+
+class _Rounds:
+    """Estimates every combination, and then backtests the candidates until none is left."""
+
+    def __init__(self, workers: LocalWorkers | DaskWorkers, every: list[dict[str, float]], progress: Progress) -> None:
+        self._workers = workers
+        self._every = every
+        self._progress = progress
+
+    def trials(self, *, is_screened: bool) -> list[Trial]:
+        """Return the backtest of each combination, or its estimate if it cannot be among the best."""
+        numbers = range(len(self._every))
+        if not is_screened or len(numbers) <= 2 * TRIALS_EXACT:
+            return self._run(numbers, is_estimate=False)
+        estimates = self._run(numbers, is_estimate=True)
+        backtests: dict[int, Trial] = {}
+        while due := due_numbers(estimates, backtests):
+            backtests.update(zip(due, self._run(due, is_estimate=False), strict=True))
+        return [backtests.get(number, estimates[number]) for number in numbers]
+
+    def _run(self, numbers: Sequence[int], *, is_estimate: bool) -> list[Trial]:
+        chosen = [self._every[number] for number in numbers]
+        size = math.ceil(len(chosen) / _ESTIMATE_TASKS_MAX) if is_estimate else 1
+        tasks = [Task(chosen[at : at + size], is_estimate) for at in range(0, len(chosen), size)]
+        results = {}
+        self._progress(0, len(tasks))
+        with closing(self._workers.results(tasks)) as finished:
+            for at, trials in finished:
+                results[at] = trials
+                self._progress(len(results), len(tasks))
+        return [trial for at in range(len(tasks)) for trial in results[at]]
 
 
 def _rank(trial: Trial) -> tuple[bool, bool, bool, float]:
@@ -180,57 +205,3 @@ def _rank(trial: Trial) -> tuple[bool, bool, bool, float]:
 def in_words(parameters: dict[str, float]) -> str:
     """Format parameters as `--strategy-parameters` takes them, such as `fast=5,slow=100`."""
     return ",".join(f"{name}={value:.12g}" for name, value in parameters.items())
-
-
-def _trials(
-    backtester: Backtester, train: Period, every: list[dict[str, float]], processes: int | None, scheduler: str
-) -> Iterator[tuple[int, Trial]]:
-    count = min(processes or _processes_that_fit(), len(every))
-    if count == 1 and not scheduler:
-        yield from enumerate(_trial(backtester, train, parameters) for parameters in every)
-        return
-    workers = DaskCluster(scheduler, run=run_task) if scheduler else LocalProcesses(count, run=run_task)
-    settings, fill, search_id = backtester.settings, backtester.fill, uuid.uuid4().hex
-    with hash_seed_exported(), closing(workers):
-        yield from workers.results([Task(settings, fill, backtester.terms, train, each, search_id) for each in every])
-
-
-def _processes_that_fit() -> int:
-    """Return how many workers to start: one per core, or fewer if memory cannot hold a copy of the data for each."""
-    own_bytes = int(psutil.Process().memory_info().rss)
-    free_bytes = min(int(psutil.virtual_memory().available), usable_memory_bytes() - own_bytes)
-    return max(1, min(usable_cores(), free_bytes // own_bytes))
-
-
-@dataclass(frozen=True, slots=True)
-class Task:
-    """One combination for a worker to backtest. The worker reads the strategy and the data from their files."""
-
-    settings: Settings
-    fill: FillRule
-    terms: LiveTerms
-    period: Period
-    parameters: dict[str, float]
-    search_id: str
-    """Unique to each search, so that a long-lived Dask worker reads the files again: they may have changed."""
-
-
-def run_task(task: Task) -> Trial:
-    """Backtest one parameter combination in a worker process."""
-    try:
-        backtester = _backtester(task.settings, task.fill, task.terms, task.search_id)
-    except (ConfigError, MarketDataError, StrategyError) as error:
-        return Trial(task.parameters, {}, f"in a worker: {error}", user_traceback(error))
-    return _trial(backtester, task.period, task.parameters)
-
-
-@lru_cache(maxsize=1)
-def _backtester(settings: Settings, fill: FillRule, terms: LiveTerms, search_id: str) -> Backtester:
-    return Backtester(settings, fill, live=terms if settings.market else None)
-
-
-def _trial(backtester: Backtester, period: Period, parameters: dict[str, float]) -> Trial:
-    try:
-        return Trial(parameters, backtester.run(period, parameters).figures())
-    except StrategyError as error:
-        return Trial(parameters, {}, str(error), user_traceback(error))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import tempfile
 from collections.abc import Mapping
 from functools import partial
@@ -39,10 +38,7 @@ def run_backtest(
     is_class = isinstance(strategy, type)
     if not (is_class or isinstance(strategy, str | Path | list | tuple | None)):
         raise ConfigError(f"strategy must be a class or the path of a file, not a {type(strategy).__name__} object")
-    grid, processes = flags.pop("grid"), flags.pop("processes")
-    # A worker cannot import a class from a notebook, and it would run an unguarded script again.
-    if grid is not None and (is_class or (processes is None and hasattr(sys.modules["__main__"], "__file__"))):
-        processes = 1
+    grid = flags.pop("grid")
     flags |= {name: str(flags[name] or "") for name in ("start", "until")}
     values = {name: _plain(value) for name, value in settings.items()}
     config = values.pop("config", None)
@@ -57,7 +53,6 @@ def run_backtest(
             backtest_settings(config_file, data=data, strategy=None if is_class else strategy, **values),
             outputs=Outputs(**{name: Path(path).expanduser() for name, path in files.items() if path is not None}),
             grid=_grid_text(grid) if isinstance(grid, Mapping) else grid,
-            processes=processes,
             strategy_class=_adopted(strategy) if is_class else None,
             **flags,
         )

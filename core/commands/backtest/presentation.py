@@ -16,6 +16,7 @@ from core.commands.backtest import charts
 from core.commands.backtest.grid import Search, in_words
 from core.commands.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
 from core.commands.backtest.period import time_text
+from core.commands.backtest.search.screen import TRIALS_EXACT
 from core.market.market_time import bar_time
 from core.model.text.formats import format_amount
 from core.model.text.plain_text import Cell, as_cell
@@ -27,7 +28,6 @@ from core.observe.report.trading.pictures import Curves
 from core.session.process.output_file import output_file, write_json
 from core.session.settings import ConfigError
 
-TRIALS_SHOWN: Final = 10
 ORDERS_SHOWN: Final = 200
 TRIPS_IN_NOTEBOOK: Final = 10
 _FURTHER_FIGURES: Final = (
@@ -110,7 +110,7 @@ def _warnings(outcome: BacktestOutcome, search: Search | None) -> list[str]:
 
 def search_table(search: Search) -> ReportTable:
     """Return the best combinations, with their figures on the training period."""
-    best = [trial for trial in search.trials[:TRIALS_SHOWN] if not trial.error]
+    best = [trial for trial in search.trials[:TRIALS_EXACT] if not trial.error]
     formats = {"sharpe": ".2f", "return": "+.2%", "max_drawdown": ".2%", "orders": ","}
     rows = tuple(
         (in_words(trial.parameters), *(format(trial.figures[name], form) for name, form in formats.items()))
@@ -120,6 +120,8 @@ def search_table(search: Search) -> ReportTable:
         f"The best {len(best)} of {len(search.trials):,} combinations from {search.dates[0]} to {search.dates[1]}."
         " The first was chosen, and its result is reported on the later bars, which the search did not see."
     )
+    if search.estimated:
+        caption += f" These rows are exact; {search.estimated:,} worse combinations were only estimated."
     return ReportTable(("parameters", "Sharpe ratio", "return", "largest drawdown", "orders"), rows, caption)
 
 

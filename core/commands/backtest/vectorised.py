@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import pairwise
 from typing import Any, Final, NoReturn
@@ -15,11 +15,11 @@ from numpy.typing import NDArray
 from core.commands.backtest.look_ahead import FADING_FACTOR, DifferenceError, LookAheadCheck
 from core.commands.backtest.signals import Signals
 from core.commands.backtest.skipping import Holdings
-from core.strategy.api import Market, Targets, Weights
+from core.strategy.api import Market, Strategy, Targets, Weights
 from core.strategy.ensemble import Said
 from core.strategy.fits.schedule import MODEL_ROUNDING
 from core.strategy.load import StrategyError
-from core.strategy.user.answers import Answer, table_of
+from core.strategy.user.answers import Answer, fields_of, table_of
 from core.strategy.user.history import HistoryError, strict_window
 from core.strategy.user.tables import by_bar, is_table
 
@@ -39,6 +39,37 @@ class _Prices(Market):
     positions = cash = _held = _levels = last_exits = property(_refuse)
 
 
+def is_vectorised(signals: Signals) -> bool:
+    """Return whether the strategy's results can be taken from `all_signals`."""
+    strategy = signals.simple
+    return strategy is not None and strategy.kind.signals is Strategy.signals and not strategy.remembers
+
+
+def unchecked_fields(signals: Signals, length: int) -> dict[str, NDArray[Any]]:
+    """Return each field of a vectorised strategy's `Targets` or `Weights`, without the check for look-ahead.
+
+    A field is [rows, instruments], or may be [1, instruments] if it is constant. `length` is as for `SignalTable`.
+    """
+    assert signals.simple is not None
+    parts = [(part.fields(), len(part.rows)) for part in _parts(signals, max(length, signals.simple.history))]
+    first, _ = parts[0]
+    if any(fields.keys() != first.keys() for fields, _ in parts):
+        raise StrategyError("all_signals() returned Targets after one fit, and Weights after another")
+    if len(parts) == 1:
+        return first
+    n = len(signals.data.spec.instruments)
+    return {name: np.concatenate([np.broadcast_to(each[name], (rows, n)) for each, rows in parts]) for name in first}
+
+
+def _parts(signals: Signals, length: int) -> Iterator[_Part]:
+    """Yield a part for each fit, while the strategy has that fit's model."""
+    layout = signals.data.layout
+    refit_rows = {row for each in signals.fits for row in each.refit_rows}
+    for start, end in pairwise([layout.first_trading_row, *sorted(refit_rows), layout.steps_total]):
+        signals.fit_for(start)
+        yield _Part(signals, range(start, end), length)
+
+
 class SignalTable:
     """The results of a vectorised strategy at all bars. Raises StrategyError if a swarm would get other results.
 
@@ -51,14 +82,12 @@ class SignalTable:
         length = max(length, signals.simple.history)
         first = signals.data.layout.first_trading_row
         stop = signals.data.layout.steps_total
-        refit_rows = {row for each in signals.fits for row in each.refit_rows}
         parts = []
         shifted = 0
         rounding = MODEL_ROUNDING if signals.fits else 0.0
-        for start, end in pairwise([first, *sorted(refit_rows), stop]):
-            signals.fit_for(start)
-            parts.append(_Part(signals, range(start, end), length))
-            samples = max(_PART_SAMPLES_MIN, math.ceil(SAMPLES * (end - start) / (stop - first)))
+        for part in _parts(signals, length):
+            parts.append(part)
+            samples = max(_PART_SAMPLES_MIN, math.ceil(SAMPLES * len(part.rows) / (stop - first)))
             check = LookAheadCheck(parts[-1], signals.data.spec.symbols, length, rounding)
             try:
                 shifted += check.check(parts[-1].sample(samples))
@@ -166,6 +195,11 @@ class _Part:
             return self._strategy.checked(self._kind(**self._fields, **values), self._symbols)
         except (Exception, SystemExit) as error:
             raise self._signals.stopped(row, error) from error
+
+    def fields(self) -> dict[str, NDArray[Any]]:
+        """Return every field of the results; one that does not vary has a single row."""
+        constants = fields_of(self.answer(self.rows.start))
+        return {name: each[None] for name, each in constants.items()} | self._tables
 
     def largest(self, field: str) -> NDArray[np.float64] | float:
         """Return each instrument's largest absolute value of `field`, or 0 if the field does not vary."""

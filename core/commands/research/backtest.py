@@ -88,7 +88,7 @@ def add_backtest_command(commands: Commands) -> None:
         "--processes",
         type=int,
         metavar="N",
-        help="number of processes for the parameter search (--grid); default: one per core",
+        help="number of processes for the parameter search (--grid); default: up to one per core",
     )
     workers.add_argument(
         "--scheduler",

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from typing import Final
 
 from core.own_packages import LAUNCHER, needs_launcher, root
@@ -50,18 +49,6 @@ def keys_of(name: str) -> dict[str, str]:
 def with_hash_seed(environment: Mapping[str, str]) -> dict[str, str]:
     """Fix Python's hash seed, unless the user has chosen one. Sets then have the same order in all processes."""
     return {**environment, HASH_SEED_VARIABLE: environment.get(HASH_SEED_VARIABLE) or "0"}
-
-
-@contextmanager
-def hash_seed_exported() -> Iterator[None]:
-    """Pass the hash seed to the processes that `multiprocessing` starts in the block. They inherit `os.environ`."""
-    is_chosen = bool(os.environ.get(HASH_SEED_VARIABLE))
-    os.environ.update(with_hash_seed(os.environ))
-    try:
-        yield
-    finally:
-        if not is_chosen:
-            os.environ.pop(HASH_SEED_VARIABLE, None)
 
 
 def saved_threads(environment: Mapping[str, str]) -> dict[str, str]:

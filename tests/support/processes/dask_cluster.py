@@ -23,9 +23,9 @@ WITHOUT_DIAGNOSTICS = {
 
 @contextmanager
 def dask_cluster(
-    folder: Path, prelude: str = "", environments: Sequence[dict[str, str]] = ({}, {})
+    folder: Path, prelude: str = "", environments: Sequence[dict[str, str]] = ({}, {}), threads: int = 1
 ) -> Iterator[tuple[str, list[subprocess.Popen[bytes]]]]:
-    """The scheduler's address, and a worker of one thread for each of `environments`, which runs `prelude` first."""
+    """The scheduler's address, and a worker for each of `environments`, which runs `prelude` first."""
     port = free_port()
     address = f"tcp://127.0.0.1:{port}"
     common = {"cwd": folder, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
@@ -33,7 +33,17 @@ def dask_cluster(
     scheduler = subprocess.Popen([*dask, "--no-dashboard"], env=os.environ | WITHOUT_DIAGNOSTICS, **common)  # type: ignore[call-overload]
     main = f"import distributed.cli.dask_worker as worker\n{prelude}\nworker.main()"
     # without a nanny: a killed worker stays dead
-    worker = [sys.executable, "-c", main, address, "--nthreads", "1", "--nworkers", "1", "--no-nanny", "--no-dashboard"]
+    worker = [
+        sys.executable,
+        "-c",
+        main,
+        address,
+        f"--nthreads={threads}",
+        "--nworkers",
+        "1",
+        "--no-nanny",
+        "--no-dashboard",
+    ]
     workers = [
         subprocess.Popen(
             [*worker, "--host", "127.0.0.1", "--memory-limit", "0"],

@@ -135,11 +135,10 @@ class Workers(Protocol):
 class LocalProcesses:
     """Runs tasks in `count` local processes, or in this process if `count` is 1.
 
-    Each task is passed to `run`. The processes are spawned, not forked, so that they inherit no locks.
+    The processes are spawned, not forked, so that they inherit no locks.
     """
 
-    def __init__(self, count: int, run: Callable[[Any], Any] = run_task) -> None:
-        self._run = run
+    def __init__(self, count: int) -> None:
         self._count = count
         self._losses = 0
         self._pool = self._start() if count > 1 else None
@@ -152,12 +151,12 @@ class LocalProcesses:
     def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]:
         if self._pool is None:
             for number, task in enumerate(tasks):
-                yield number, self._run(task)
+                yield number, run_task(task)
             return
         left = dict(enumerate(tasks))
         while left:
             try:
-                futures = {self._pool.submit(self._run, task): number for number, task in left.items()}
+                futures = {self._pool.submit(run_task, task): number for number, task in left.items()}
                 for future in as_completed(futures):
                     result = future.result()
                     del left[futures[future]]
@@ -212,6 +211,10 @@ class DaskCluster:
             for number, task in islice(waiting, 1):
                 under_way.add(submit(number, task))
             yield futures.pop(future), future.result()
+
+    def shared(self, make: Callable[..., object], *arguments: object) -> object:
+        """Return a handle for `make(*arguments)`. In a task that is a list, each worker replaces it by its one copy."""
+        return self._client.submit(make, *arguments, pure=False)
 
     def close(self) -> None:
         self._client.close()

@@ -8,7 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from core.commands.backtest.grid import _processes_that_fit
+from core.commands.backtest.search.workers import processes_that_fit
 from core.commands.doctor.machine import CHECKS, DoctorError
 from core.model.cores import usable_cores, usable_memory_bytes
 from core.session.process.machine import machine
@@ -82,7 +82,7 @@ def test_the_smallest_memory_limit_counts(tmp_path: Path, group: str, kind: str,
     assert usable_memory_bytes() == physical_bytes
     write(tmp_path, {f"mount/pod/job/{name}": "3000000", f"mount/pod/{name}": "2000000"})
     assert usable_memory_bytes() == 2_000_000
-    assert _processes_that_fit() == 1
+    assert processes_that_fit() == 1
 
 
 def test_doctor_and_results_state_the_usable_cores(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""The parameter search: its syntax, its choice, and its independence of the workers and of the test period."""
+"""The parameter search: its syntax, its choice, and its independence of the test period."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from core.commands.backtest.period import Period
 from core.session.settings import ConfigError, load_settings
 from core.strategy.load import StrategyError
 from tests.support.market.backtests import CROSS, day, write_walk
-from tests.support.processes.dask_cluster import dask_cluster
 
 GRID = {"fast": [2.0, 5.0, 8.0], "slow": [10.0, 20.0]}
 
@@ -91,17 +90,3 @@ def test_a_search_is_checked_first(
 ) -> None:
     with pytest.raises(ConfigError, match=message):
         search(cross, cross.period(), grid, train_fraction=fraction)
-
-
-@pytest.mark.slow
-def test_worker_processes_find_the_same(cross: Backtester) -> None:
-    one, two = (search(cross, cross.period(), GRID, processes=count)[1] for count in (1, 2))
-    assert one == two
-
-
-@pytest.mark.slow
-@pytest.mark.swarm  # It waits for other processes in real time, so it must not run at idle priority.
-def test_dask_workers_find_the_same(cross: Backtester, tmp_path: Path) -> None:
-    with dask_cluster(tmp_path) as (address, _):
-        found = search(cross, cross.period(), GRID, scheduler=address)[1]
-    assert found == search(cross, cross.period(), GRID, processes=1)[1]

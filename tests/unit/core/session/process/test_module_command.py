@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from core.session.process.module_command import environment_of, hash_seed_exported, module_command
+from core.session.process.module_command import environment_of, module_command
 from core.session.settings import load_settings, write_settings
 from core.session.store import Session
 from tests.support.paths import REPOSITORY
@@ -35,9 +34,6 @@ def test_a_checkout_that_is_not_installed_is_still_found(monkeypatch: pytest.Mon
 
 
 @pytest.mark.parametrize(("chosen", "used"), [("", "0"), ("7", "7"), ("random", "random")])
-def test_members_and_workers_get_a_fixed_hash_seed_unless_the_user_chose_one(chosen, used, monkeypatch) -> None:
+def test_members_get_a_fixed_hash_seed_unless_the_user_chose_one(chosen, used, monkeypatch) -> None:
     monkeypatch.setenv("PYTHONHASHSEED", chosen)
     assert environment_of("node-1")["PYTHONHASHSEED"] == used
-    with hash_seed_exported():
-        assert os.environ["PYTHONHASHSEED"] == used
-    assert os.environ.get("PYTHONHASHSEED", "") == chosen

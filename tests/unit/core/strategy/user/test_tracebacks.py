@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from core.commands.backtest.grid import Task, run_task
-from core.commands.backtest.live.terms import LiveTerms
+from core.commands.backtest.engine import Backtester
 from core.commands.backtest.outcome import FillRule
 from core.commands.backtest.period import Period
+from core.commands.backtest.search.trials import Task, Trials
 from core.public.tradetui import backtest
 from core.session.settings import load_settings
 from tests.support.market.backtests import write_walk
@@ -61,5 +61,5 @@ def test_a_notebook_gets_the_traceback(tmp_path: Path, method: str, attribute: s
 
 def test_a_worker_returns_the_traceback(tmp_path: Path) -> None:
     settings = load_settings(strategy=failing(tmp_path, "signals"), data=write_walk(tmp_path / "a.csv"))
-    trial = run_task(Task(settings, FillRule.CLOSE, LiveTerms(()), Period(100, 110), {}, "traceback"))
+    (trial,) = Trials(Backtester(settings, FillRule.CLOSE), Period(100, 110)).run(Task([{}], is_estimate=False))
     assert FRAME in pickle.loads(pickle.dumps(trial)).traceback
