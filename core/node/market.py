@@ -68,7 +68,7 @@ def open_prices(
         exchange.market, exchange.source, exchange.pause, on_problem=partial(context.events.add, Severity.WARNING)
     )
     # A user's strategy is not loaded yet, so fetch as many missed bars as its `history` could ask for.
-    history = HISTORY_ROWS if has_strategy else data.layout.history_rows
+    history = max(HISTORY_ROWS, bars.first) if has_strategy else data.layout.history_rows
     feed = BarFeed(
         market=exchange.market,
         source=exchange.source,

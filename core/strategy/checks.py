@@ -34,7 +34,7 @@ def check_classes(
     switches = agents = 0
     for (source, prefix), strategy in zip(with_prefixes(sources), classes, strict=True):
         try:
-            history_of(strategy, live=live)
+            history_of(strategy)
             fit_terms(strategy, live=live)
         except ValueError as error:
             raise ConfigError(f"--strategy: {source.name}: {error}") from None

@@ -50,8 +50,8 @@ async def _findings(settings: Settings) -> list[Finding]:
     if not all(is_listed for _, is_listed in symbols):
         return found
     try:
-        opened = await asyncio.to_thread(settings.open_market)
         needs = await asyncio.to_thread(check_strategies, settings)
+        opened = await asyncio.to_thread(settings.open_market)
     except (MarketDataError, ConfigError) as error:
         return [*found, ("session", False, str(error))]
     bars = max(opened.bar_counts.values())

@@ -25,6 +25,7 @@ def strategy_findings(settings: Settings, console: Console) -> list[Finding]:
     say = partial(remarks(console).print, style="dim", soft_wrap=True)
     try:
         with contextlib.closing(Trial(settings, Patience(say), check_max_s=CHECK_MAX_S)) as trial:
+            trial.await_import()
             result = trial.finish(checked_market(settings))
     except ConfigError as error:
         return [("strategy", False, str(error))]

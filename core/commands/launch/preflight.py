@@ -33,8 +33,10 @@ def check_new_session(
     """
     check_required(settings)
     if settings.strategy:
-        # The child imports the strategies while this process loads the market.
+        # The child imports the strategies while this process loads a recording.
         with contextlib.closing(Trial(settings, patience, toggle_keys)) as trial:
+            if settings.market:
+                trial.await_import()
             market = checked_market(settings, say=describe, with_dates=with_dates)
             result = trial.finish(market)
     else:

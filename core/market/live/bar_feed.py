@@ -16,7 +16,7 @@ from typing import Final
 from core.market.layout import HISTORY
 from core.market.live.link import keep_linked
 from core.market.live.listing_watch import ListingWatch
-from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
+from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource, OpenedBar, SourceError, UnknownSymbolError
@@ -238,7 +238,7 @@ class BarFeed:
         """Handle bars of one step like `closed`, but store those that are on time and follow no gap in one write."""
         now_ms, step = self.now_ms(), self._market.step_at(opening_ms)
         is_current = step == self._market.step_at(now_ms) - 1 and opening_ms == self._market.opening_ms(step)
-        is_current = is_current and 0 <= step - self._wanted() < ROWS_KEPT
+        is_current = is_current and 0 <= step - self._wanted() < self._bars.rows_kept
         passed: dict[int, Bar] = {}
         is_collecting = True
 
@@ -297,7 +297,7 @@ class BarFeed:
                 self._priceless.add(instrument)
                 self._event(f"ignoring bars of {self._market.traded.symbols[instrument]} that have no positive price")
         # A bar further ahead would evict a bar that is still needed from the ring buffer.
-        elif step < self._wanted() + ROWS_KEPT:
+        elif step < self._wanted() + self._bars.rows_kept:
             self.pass_on(lambda passed: self._take(step, instrument, passed), opened.bar)
 
     def _take(self, step: int, instrument: int, bar: Bar) -> None:
@@ -544,7 +544,7 @@ class BarFeed:
         for step in range(max(first, begin), stop):
             if step in listed:
                 self._offer(step, instrument, listed[step])
-            elif bars.lacks(bars.first + step, instrument) and step < self._wanted() + ROWS_KEPT:
+            elif bars.lacks(bars.first + step, instrument) and step < self._wanted() + self._bars.rows_kept:
                 bars.put_empty(bars.first + step, instrument)
         if first <= gap.first:
             if listed and stop > gap.first:  # the exchange has no data before the first bar it listed

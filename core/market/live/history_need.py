@@ -53,12 +53,13 @@ class HistoryNeed:
                 f"the market has too short a history at the exchange: {longest} bars of {step}, but pattern matching "
                 f"needs a symbol with {HISTORY_LEAST}; choose a shorter --step, or a --strategy without patterns"
             )
-        # A session whose symbols all have `HISTORY_LEAST` bars starts, and its strategy waits for any further bars.
-        short = {symbol: count for symbol, count in counts.items() if count < min(self.past_bars, HISTORY_LEAST)}
+        short = {symbol: count for symbol, count in counts.items() if count < self.past_bars}
         if not short:
             return ""
         youngest = min(short, key=short.__getitem__)
-        remedies = ["choose a shorter --step"]
+        # If all symbols have equally many bars, the exchange may keep no more of any length.
+        is_capped = counts[youngest] == longest >= HISTORY_LEAST
+        remedies = ["choose an exchange or a --step with more past bars" if is_capped else "choose a shorter --step"]
         if len(short) < len(counts):
             remedies.append(f"leave out {', '.join(short)}")
         if not self.has_patterns:
@@ -71,3 +72,7 @@ class HistoryNeed:
 
 
 BUILT_IN_NEED: Final = HistoryNeed(declared=0, has_patterns=True)
+
+DECLARED_HISTORY: Final[dict[str, int]] = {}
+"""The longest `Strategy.history` in the latest trial, by the setting `strategy`. Only a trial imports the strategies,
+and one trial serves all sessions that a process creates."""

@@ -12,7 +12,7 @@ from core.market.depth import DepthEvents
 from core.market.events import Bars
 
 ROWS_KEPT: Final = 2_048
-"""Rows kept after the initial history: twice the longest history that a strategy can request on a live market."""
+"""Least number of rows that are kept after the initial history."""
 
 Bar: TypeAlias = tuple[int, int, int, int, int]
 """Open, high, low and close in ticks, volume in lots."""
@@ -23,7 +23,7 @@ UNKNOWN_VOLUME: Final = -1
 class LiveBars:
     """The bars of a live market. Implements `core.market.events.Events`.
 
-    Rows before `first` are the initial history. The latest `ROWS_KEPT` of the later rows are kept in a ring buffer;
+    Rows before `first` are the initial history. The latest `rows_kept` of the later rows are kept in a ring buffer;
     such a row is complete once every instrument has its bar.
 
     Indicators need a number at every step, so `carry` substitutes the last known close for a missing bar. Such a bar
@@ -39,12 +39,14 @@ class LiveBars:
         """Each instrument's close in ticks, which `carry` substitutes if the previous row is not available."""
         self.first = len(history)
         """Index of the first row after the initial history."""
+        self.rows_kept = max(ROWS_KEPT, len(history) + ROWS_KEPT // 2)
+        """The initial history is as long as any strategy needs. The rest is room for bars that arrive early."""
         instruments = history.shape[1]
-        self._bars = np.zeros((ROWS_KEPT, instruments, 5), np.int64)
-        self._rows = np.full(ROWS_KEPT, -1, np.int64)
-        self._known = np.zeros((ROWS_KEPT, instruments), np.bool_)
-        self._agreed = np.zeros((ROWS_KEPT, instruments), np.bool_)
-        self._is_filled = np.zeros(ROWS_KEPT, np.bool_)
+        self._bars = np.zeros((self.rows_kept, instruments, 5), np.int64)
+        self._rows = np.full(self.rows_kept, -1, np.int64)
+        self._known = np.zeros((self.rows_kept, instruments), np.bool_)
+        self._agreed = np.zeros((self.rows_kept, instruments), np.bool_)
+        self._is_filled = np.zeros(self.rows_kept, np.bool_)
         self._carried_until = self.first
         """In the rows before this one, `carry` has already filled every missing bar."""
         self._revised: int | None = None
@@ -59,7 +61,7 @@ class LiveBars:
 
         `agreed` marks a bar that the nodes have committed. Only another agreed bar can replace it.
         """
-        slot = row % ROWS_KEPT
+        slot = row % self.rows_kept
         if not self._occupy(row) or (self._agreed[slot, instrument] and not agreed):
             return False
         changed = not self._known[slot, instrument] or tuple(self._bars[slot, instrument].tolist()) != bar
@@ -76,8 +78,8 @@ class LiveBars:
 
         Store nothing if one of them is known, the row has been carried, or the next row has begun.
         """
-        slot, instruments = row % ROWS_KEPT, np.array(list(bars), np.intp)
-        if self._rows[(row + 1) % ROWS_KEPT] > row or not self._occupy(row):
+        slot, instruments = row % self.rows_kept, np.array(list(bars), np.intp)
+        if self._rows[(row + 1) % self.rows_kept] > row or not self._occupy(row):
             return False
         if self._is_filled[slot] or any(self._known[slot, instruments].tolist()):
             return False
@@ -89,12 +91,12 @@ class LiveBars:
         """Mark a whole row as agreed if it equals `agreed`, int64 [instruments, 5]. Return whether it does."""
         is_same = row >= self.first and self.is_whole(row) and self._row(row).tobytes() == agreed.tobytes()
         if is_same:
-            self._agreed[row % ROWS_KEPT] = True
+            self._agreed[row % self.rows_kept] = True
         return is_same
 
     def _occupy(self, row: int) -> bool:
         """Assign `row` its slot in the ring buffer. Return False if the row is too old."""
-        slot = row % ROWS_KEPT
+        slot = row % self.rows_kept
         if row < self.first or row < self._rows[slot]:
             return False
         if row > self._rows[slot]:
@@ -105,7 +107,7 @@ class LiveBars:
     def carry(self, first: int, stop: int) -> None:
         """Make rows first..stop-1 readable, substituting the last known close with volume 0 for each missing bar."""
         for row in range(max(first, self._carried_until), stop):
-            slot = row % ROWS_KEPT
+            slot = row % self.rows_kept
             if self._occupy(row):
                 if not self.is_whole(row):
                     missing = ~self._known[slot]
@@ -133,7 +135,7 @@ class LiveBars:
     def known(self, first: int, stop: int) -> NDArray[np.bool_]:
         """Return which bars of rows first..stop-1 came from the exchange, bool [rows, instruments]."""
         rows = np.arange(max(first, self.first), stop)
-        slots = rows % ROWS_KEPT
+        slots = rows % self.rows_kept
         return np.concatenate(
             [self._history_known[first:stop], self._known[slots] & (self._rows[slots] == rows)[:, None]]
         )
@@ -146,19 +148,19 @@ class LiveBars:
 
     def lacks(self, row: int, instrument: int) -> bool:
         """Return whether a bar has not arrived yet, or has been evicted."""
-        slot = row % ROWS_KEPT
+        slot = row % self.rows_kept
         return row >= self.first and not (self._rows[slot] == row and self._known[slot, instrument])
 
     def is_whole(self, row: int) -> bool:
-        slot = row % ROWS_KEPT
+        slot = row % self.rows_kept
         return row < self.first or bool(self._rows[slot] == row and 0 not in self._known[slot].tobytes())
 
     def _is_readable(self, row: int) -> bool:
-        slot = row % ROWS_KEPT
+        slot = row % self.rows_kept
         return bool(self._rows[slot] == row and self._is_filled[slot]) or self.is_whole(row)
 
     def _row(self, row: int) -> NDArray[np.int64]:
-        found: NDArray[np.int64] = self._history[row] if row < self.first else self._bars[row % ROWS_KEPT]
+        found: NDArray[np.int64] = self._history[row] if row < self.first else self._bars[row % self.rows_kept]
         return found
 
     def table(self, first: int, stop: int) -> NDArray[np.int64]:

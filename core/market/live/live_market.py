@@ -21,7 +21,7 @@ from core.model.market.symbols import distinct_symbols, plain_symbol
 from net.bounded import MIB, parse_json, read_bytes
 
 HISTORY_ROWS: Final = 1_000
-"""Number of bars fetched from before step 0. All but the last 252 go to the pattern library."""
+"""Number of bars fetched from before step 0, unless a strategy needs more. The first 748 go to the pattern library."""
 HISTORY_LEAST: Final = 400
 """Number of past bars that a pattern library needs. A symbol with fewer is young, and its history is padded."""
 INTERVALS_MS: Final = (1_000, 86_400_000)

@@ -6,12 +6,13 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Wanted
+from core.market.live.history.paging import Span, past_pages
 from core.market.live.history_need import BARS_MIN, BUILT_IN_NEED, HistoryNeed
 from core.market.live.live_bars import UNKNOWN_VOLUME, Bar
 from core.market.live.live_market import (
@@ -24,13 +25,12 @@ from core.market.live.live_market import (
     parse_step,
 )
 from core.market.live.pause import Pause
-from core.market.live.source import Listing, MarketSource, Page, SourceError, UnknownSymbolError
+from core.market.live.source import Listing, MarketSource, OpenedBar, SourceError, UnknownSymbolError
 from core.market.units import chosen_lots, units_for, with_fine_lots
 from core.model.market.errors import MarketDataError
 from core.model.market.spec import Instruments
 from core.model.market.symbols import sorted_symbols
 
-Answer = TypeVar("Answer")
 BEHIND_MS: Final = 2_000
 """Step 0 begins at least this long ago, so that every bar before it is final."""
 
@@ -47,6 +47,13 @@ class OpenedMarket:
         """The number of past bars of each symbol, without the padding before a young symbol's first price."""
         counts = len(self.history) - first_rows(self.history)
         return dict(zip(self.market.traded.symbols, counts.tolist(), strict=True))
+
+
+class _Listed(NamedTuple):
+    """One instrument's past bars, oldest first. A gap between the first and `until_ms` had no trade."""
+
+    bars: list[OpenedBar]
+    until_ms: int
 
 
 def source_of(
@@ -79,15 +86,17 @@ def open_market(
     *,
     need: HistoryNeed | None = BUILT_IN_NEED,
     after: Continuation | None = None,
+    history: int = 0,
 ) -> OpenedMarket:
     """Fetch a market's listings and history. Safe to call inside an event loop.
 
-    Raises MarketDataError, also if the history does not meet `need`.
+    `history` is the longest `Strategy.history`. Raises MarketDataError, also if the history does not meet `need`.
     """
     name = f"{choice.exchange}:{','.join(choice.symbols)}"
     try:
         with ThreadPoolExecutor(1) as thread:
-            opened = thread.submit(asyncio.run, _open(choice, address, step, wanted, after=after)).result()
+            opening = _open(choice, address, step, wanted, after=after, history=history)
+            opened = thread.submit(asyncio.run, opening).result()
         if need is not None and (shortage := need.shortage(opened.bar_counts, step)):
             raise ValueError(shortage)
         return opened
@@ -96,7 +105,7 @@ def open_market(
 
 
 async def _open(
-    choice: MarketChoice, address: str, step: str, wanted: Wanted, *, after: Continuation | None
+    choice: MarketChoice, address: str, step: str, wanted: Wanted, *, after: Continuation | None, history: int
 ) -> OpenedMarket:
     step_ms = parse_step(step)
     source = source_of(choice.exchange, address, step=step)
@@ -120,22 +129,24 @@ async def _open(
         facts=source.facts,
         opened_ms=opened_ms,
     )
+    count = max(HISTORY_ROWS, history)
     source = source_for(market)
     try:
-        pages = [await _pages(source, market, 0)]
+        listed = [await _listed(source, market, 0, count)]
         first_start_ms = market.start_ms
-        market = _aligned(market, pages[0])
+        market = _aligned(market, listed[0].bars)
         if after is not None:
             market = _continued(market, after)
         if market.start_ms != first_start_ms:
-            pages = []
-        pages += [await _pages(source, market, at) for at in range(len(pages), len(listings))]
+            listed = []
+        listed += [await _listed(source, market, at, count) for at in range(len(listed), len(listings))]
     finally:
         await source.close()
-    history = [_history(market, listing, each) for listing, each in zip(listings, pages, strict=True)]
+    tables = [_history(market, listing, each) for listing, each in zip(listings, listed, strict=True)]
     # A young symbol must not shorten the history of the others.
-    rows = min((len(bars) for bars in history if len(bars) >= HISTORY_LEAST), default=HISTORY_LEAST)
-    return OpenedMarket(market, np.stack([_padded(bars[-rows:], rows) for bars in history], axis=1))
+    rows = min((len(bars) for bars in tables if len(bars) >= HISTORY_LEAST), default=HISTORY_LEAST)
+    rows = max(rows, history - 1)  # The nodes keep as many bars as the session starts with.
+    return OpenedMarket(market, np.stack([_padded(bars[-rows:], rows) for bars in tables], axis=1))
 
 
 def is_traded(exchange: str, address: str, symbol: str) -> bool:
@@ -179,27 +190,25 @@ def traded_units(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
     return with_fine_lots(units, wanted.cash)
 
 
-async def _pages(source: MarketSource, market: LiveMarket, instrument: int) -> list[Page]:
-    """Fetch the bars before step 0. Consecutive pages overlap by one bar, so that there is no gap between them."""
-    first, pages = -HISTORY_ROWS, []
-    while first < 0:
-        page = await source.bars(instrument, market.opening_ms(first), -first)
-        pages.append(page)
-        before, first = first, market.step_at(page.until_ms)
-        if first < 0 and page.bars and (last := market.step_at(page.bars[-1].opening_ms)) > before:
-            first = last
-        if first <= before:
-            break
-    return pages
+async def _listed(source: MarketSource, market: LiveMarket, instrument: int, count: int) -> _Listed:
+    """Fetch what the exchange has of the `count` steps before step 0."""
+    wanted = Span(max(0, market.opening_ms(-count)), market.start_ms)
+    found: list[OpenedBar] = []
+    until_ms = 0
+    async for span, bars in past_pages(source, instrument, wanted, market.step_ms):
+        if bars:
+            found += bars
+            until_ms = span.stop_ms
+    return _Listed(found, until_ms)
 
 
-def _aligned(market: LiveMarket, pages: Sequence[Page]) -> LiveMarket:
+def _aligned(market: LiveMarket, bars: Sequence[OpenedBar]) -> LiveMarket:
     """Return `market` with its start time moved back to the nearest time at which one of the exchange's bars opens.
 
     This is needed because some exchanges start their daily bars at local midnight.
     """
-    openings_ms = [bar.opening_ms for page in pages for bar in page.bars]
-    shift_ms = (market.start_ms - max(openings_ms, default=market.start_ms)) % market.step_ms
+    newest_ms = bars[-1].opening_ms if bars else market.start_ms
+    shift_ms = (market.start_ms - newest_ms) % market.step_ms
     return replace(market, start_ms=market.start_ms - shift_ms)
 
 
@@ -212,26 +221,19 @@ def _continued(market: LiveMarket, after: Continuation) -> LiveMarket:
     return replace(market, start_ms=market.opening_ms(step), origin_ms=after.origin_ms, undecided_ms=after.undecided_ms)
 
 
-def _history(market: LiveMarket, listing: Listing, pages: Sequence[Page]) -> NDArray[np.int64]:
+def _history(market: LiveMarket, listing: Listing, past: _Listed) -> NDArray[np.int64]:
     """Return one instrument's bars before step 0, int64 [rows, OHLCV]. Raises ValueError.
 
-    A step without a bar repeats the close before it: with volume 0 if a page confirms that nothing traded, and
-    otherwise with `UNKNOWN_VOLUME`.
+    A step without a bar repeats the close before it: with volume 0 if the exchange confirms that nothing traded,
+    and otherwise with `UNKNOWN_VOLUME`.
     """
-    listed: dict[int, Bar | None] = {}
-    confirmed: set[int] = set()
-    for page in pages:
-        if any((opened.opening_ms - market.start_ms) % market.step_ms for opened in page.bars):
-            raise ValueError(
-                f"the {market.step} bars of {listing.symbol} do not start at regular times that all symbols share; "
-                "choose a shorter --step"
-            )
-        listed |= {market.step_at(each.opening_ms): each.bar if each.has_prices else None for each in page.bars}
-        if page.bars:
-            first = max(-HISTORY_ROWS, market.step_at(page.bars[0].opening_ms))
-            confirmed.update(range(first, min(0, market.step_at(page.until_ms))))
-    confirmed -= listed.keys()
-    first = min((step for step, bar in listed.items() if bar and step >= -HISTORY_ROWS), default=0)
+    if any((opened.opening_ms - market.start_ms) % market.step_ms for opened in past.bars):
+        raise ValueError(
+            f"the {market.step} bars of {listing.symbol} do not start at regular times that all symbols share; "
+            "choose a shorter --step"
+        )
+    listed = {market.step_at(each.opening_ms): each.bar if each.has_prices else None for each in past.bars}
+    first = min((step for step, bar in listed.items() if bar and step < 0), default=0)
     if -first < BARS_MIN:
         remedy = "choose a shorter --step, or leave it out"
         if listing.obstacle:
@@ -243,5 +245,6 @@ def _history(market: LiveMarket, listing: Listing, pages: Sequence[Page]) -> NDA
     bars: list[Bar] = []
     for step in range(first, 0):
         close = bars[-1][3] if bars else 0
-        bars.append(listed.get(step) or (close, close, close, close, 0 if step in confirmed else UNKNOWN_VOLUME))
+        is_empty = step not in listed and market.closing_ms(step) <= past.until_ms
+        bars.append(listed.get(step) or (close, close, close, close, 0 if is_empty else UNKNOWN_VOLUME))
     return np.array(bars, np.int64)

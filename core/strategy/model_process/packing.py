@@ -57,7 +57,7 @@ def pack_market(market: Market, *, history: int, is_live: bool, checks_history: 
     live_bars = None
     if is_live and checks_history:
         with contextlib.suppress(LookupError):  # the node lacks older bars
-            live_bars = _latest_bars(market, HISTORY_ROWS)
+            live_bars = _latest_bars(market, max(HISTORY_ROWS, history))
     if is_live and live_bars is None:
         live_bars = _latest_bars(market, max(length, history))
     courses: tuple[NDArray[np.float64], ...]

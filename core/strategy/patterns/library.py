@@ -13,6 +13,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
+from core.market.layout import HISTORY
+from core.market.live.live_market import HISTORY_ROWS
 from core.model.text.formats import format_time
 from core.session.settings import Settings
 from core.strategy.patterns.library_file import read_arrays
@@ -74,6 +76,8 @@ def build_library(
             f"the pattern library's count {count}, length {length} and horizon {horizon} must be at least 1"
         )
     rows = data.layout.library_rows
+    if data.spec.is_live:  # A backtest of the market has the same library, however long the strategy's `history` is.
+        rows = min(rows, HISTORY_ROWS - HISTORY)
     if rows < length + horizon:
         raise ValueError(
             f"no pattern fits into the market data: the library is built from the first 40 % of the recording, {rows} "

@@ -108,17 +108,12 @@ def test_a_live_market_has_the_longest_history_after_a_restart_and_shows_correct
     assert (np.diff(history.at(row).times(count)) == np.timedelta64(market.step_ms, "ms")).all()
 
 
-@pytest.mark.parametrize(("history", "live"), [(-1, False), (2.5, False), ("1y", False), (10**6, False), (1_001, True)])
-def test_a_history_that_cannot_be_given_is_refused(history: object, live: bool) -> None:
+@pytest.mark.parametrize("history", [-1, 2.5, "1y", 10**6])
+def test_a_history_that_cannot_be_given_is_refused(history: object) -> None:
     with pytest.raises(ValueError, match="must be a whole number of bars, at most"):
-        history_of(type("Mine", (Strategy,), {"history": history}), live=live)
+        history_of(type("Mine", (Strategy,), {"history": history}))
 
 
 def test_a_market_for_tests_has_times() -> None:
     assert Market([[1, 2]], times=["2024-01-01", "2024-01-08"]).times[-1] == np.datetime64("2024-01-08")
     assert np.diff(Market([[1, 2]]).times) == np.timedelta64(1, "D")
-
-
-def test_too_long_a_live_history_is_refused_with_a_remedy() -> None:
-    with pytest.raises(ValueError, match="set `fit_history` instead"):
-        history_of(type("Mine", (Strategy,), {"history": 1_440}), live=True)
