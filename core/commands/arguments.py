@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import argparse
 import math
-from collections.abc import Sequence
+import pkgutil
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
+
+from rich.console import Console
+
+from core.session.process.interrupts import ended_by_interrupt
 
 Commands: TypeAlias = "argparse._SubParsersAction[Any]"
 """The collection that subcommands are added to."""
@@ -31,6 +36,17 @@ def add_command(
         usage=usage,
     )
     return parser
+
+
+def handler(name: str) -> Callable[[argparse.Namespace, Console], int]:
+    """Return a handler that calls `module:function`. Help and completion then need none of that module's imports."""
+
+    def run(arguments: argparse.Namespace, console: Console) -> int:
+        with ended_by_interrupt():
+            function = pkgutil.resolve_name(name)
+        return int(function(arguments, console))
+
+    return run
 
 
 def add_number(

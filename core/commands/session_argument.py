@@ -211,3 +211,15 @@ def _argument(session: Session) -> str:
     """Return the SESSION argument that selects the session."""
     directory = session.directory
     return shlex.quote(directory.name if directory.parent == sessions_root() else str(directory))
+
+
+def recording_to_open(path: Path | None, console: Console) -> Path:
+    """Return the recording that `path` names, as a file or a session. None selects the default session.
+
+    Raises SessionError if there is no such recording.
+    """
+    if path is None:
+        return newest_session(None, console, programs=True).recording_file
+    if not path.exists():
+        return named_session(path).recording_file
+    return path / "recording.duckdb" if path.is_dir() else path

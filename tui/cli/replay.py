@@ -9,7 +9,7 @@ from pathlib import Path
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_number
-from core.commands.session_argument import NEWEST, add_session_argument
+from core.commands.session_argument import NEWEST, add_session_argument, recording_to_open
 from core.session.process.consoles import remarks
 
 
@@ -32,7 +32,6 @@ def add_replay_command(commands: Commands) -> None:
 
 
 def _replay(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.results.export import recording_to_open
     from core.observe.recorder.recording import SessionRecording
     from core.observe.recorder.replay import Replay, write_csv
     from core.session.store import Session

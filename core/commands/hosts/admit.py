@@ -8,49 +8,25 @@ import contextlib
 import re
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_number
-from core.commands.hosts.common import ROLES, add_joined_session_flag, check_fingerprint, say
+from core.commands.hosts.admitting import admit
+from core.commands.hosts.common import check_fingerprint, say
 from core.commands.hosts.revoke import advise_after_revoking
 from core.commands.session_argument import running_session
+from core.session.hosts.admission import member_text
+from core.session.hosts.invitation import fingerprint
+from core.session.hosts.request import PREFIX, JoinRequest, decode_request
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.session.hosts.request import JoinRequest
 
 _LINE_CHARACTERS_MAX: Final = 4_096
 _LINES_MAX: Final = 1_000
 """Most lines to search for a join request, which may follow a login banner."""
 
 
-def add_admit_command(commands: Commands) -> None:
-    admit = add_command(
-        commands,
-        "admit",
-        "sign a host's request to join, which makes it a member",
-        example="tradetui admit request.txt --role node",
-    )
-    admit.add_argument(
-        "request",
-        metavar="REQUEST",
-        help="the line that `join` printed, a file with it, or - for standard input; or a member's name, to complete "
-        "an interrupted admission",
-    )
-    admit.add_argument("--role", choices=ROLES, help="admit without asking if the request is for this role")
-    admit.add_argument("--fingerprint", metavar="TEXT", help="admit without asking if the request has this fingerprint")
-    admit.add_argument("--replace", default="", metavar="NAME", help="revoke this member once the new one is ready")
-    add_number(admit, "--wait SECONDS", 120.0, "time for the member to catch up; default: 120")
-    add_joined_session_flag(admit)
-    admit.set_defaults(run=_admit)
-
-
-def _admit(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.admitting import admit
-    from core.session.hosts.admission import member_text
-
+def run_admit(arguments: argparse.Namespace, console: Console) -> int:
     wanted = _read_request(arguments.request)
     session = running_session(arguments.session)
     if not isinstance(wanted, str):
@@ -67,8 +43,6 @@ def _read_request(source: str) -> JoinRequest | str:
 
     Any other `source` is taken to be a member's name, and is returned unchanged.
     """
-    from core.session.hosts.request import PREFIX, decode_request
-
     if source.startswith(PREFIX):
         return decode_request(source)
     if source != "-" and "/" not in source and not Path(source).is_file():
@@ -85,8 +59,6 @@ def _read_request(source: str) -> JoinRequest | str:
 
 def _confirm(request: JoinRequest, arguments: argparse.Namespace) -> None:
     """Require the operator's confirmation, by flag or at a prompt, because the joining host chose its own role."""
-    from core.session.hosts.invitation import fingerprint
-
     what = f"{request.role} at {request.address[:300]}" if request.address else request.role
     say(f"request fingerprint {fingerprint(request.digest)} ({what})")
     check_fingerprint("request", request.digest, arguments.fingerprint)

@@ -7,7 +7,6 @@ one.
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import contextlib
 import math
@@ -23,14 +22,16 @@ from rich.text import Text
 
 from core.model.errors import SessionError
 from core.model.text.plain_text import plain
+from core.session.hosts.records import Part
 from core.session.process.consoles import remarks
 from core.session.process.waiting import wait_until
+from core.session.store import Session
+from core.session.store.use import in_use
+from core.session.trust import untrusted_actions
 from net.storage.files import take_lock
 
 if TYPE_CHECKING:
     from core.observe.client.remote.download import Download
-    from core.session.hosts.records import Part
-    from core.session.store import Session
 
 CACHE_FOLDER: Final = "fetched"
 RECORDING: Final = "recording.duckdb"
@@ -52,12 +53,6 @@ class Gathered:
     def warn(self, console: Console) -> None:
         for text in self.missing:
             remarks(console).print(Text(plain(f"not included: {text}"), "yellow"))
-
-
-def add_local_flag(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--local", action="store_true", help="for a swarm on several hosts: read only this host's files, and ask nobody"
-    )
 
 
 @contextlib.contextmanager
@@ -86,9 +81,6 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 @contextlib.contextmanager
 def _from_members(session: Session, parts: Collection[Part], console: Console) -> Iterator[Gathered]:
     from core.observe.client.connection_keys import take_seat
-    from core.session.store import Session
-    from core.session.store.use import in_use
-    from core.session.trust import untrusted_actions
 
     if untrusted_actions(session):
         raise SessionError(
@@ -125,7 +117,6 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
     from core.observe.client.remote.contacts import contact_members
     from core.observe.client.remote.download import download
     from core.observe.recorder.process import CYCLES_KEPT, complete_recording
-    from core.session.hosts.records import Part
 
     def announce(size_bytes: int) -> None:
         remarks(console).print(f"fetching up to {size_bytes / 1e6:,.1f} MB from the members", style="dim")

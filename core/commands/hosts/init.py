@@ -6,11 +6,16 @@ import argparse
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_new_session_flag
 from core.commands.hosts.common import say
-from core.commands.settings_flags import add_settings_flags, settings_of
+from core.commands.hosts.founding import init_swarm
+from core.commands.launch.preflight import check_new_session
+from core.commands.launch.start import take_from_exchange
+from core.commands.settings_flags import settings_of
+from core.exchanges.connectors.live_venue import why_kept_here
+from core.orders.takeover.account import warn_of_positions
 from core.session.home import sessions_root
 from core.session.settings import ConfigError
+from core.strategy.trial.patience import Patience
 
 NEXT_STEPS = """\
 Admit {nodes} nodes, a gateway and any further hosts, each with its own role and address:
@@ -21,26 +26,7 @@ Then, for each host:
   ssh HOST tradetui start"""
 
 
-def add_init_command(commands: Commands) -> None:
-    init = add_command(
-        commands,
-        "init",
-        "create a swarm for several hosts, and its first operator; trades nothing",
-        example="tradetui init desk --nodes 4",
-    )
-    init.add_argument("name", nargs="?", default="swarm", metavar="NAME", help="name of the swarm; default: swarm")
-    add_new_session_flag(init, "the session's")
-    add_settings_flags(init)
-    init.set_defaults(run=_init)
-
-
-def _init(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.founding import init_swarm
-    from core.commands.launch.preflight import check_new_session
-    from core.commands.launch.start import take_from_exchange
-    from core.exchanges.connectors.live_venue import why_kept_here
-    from core.strategy.trial.patience import Patience
-
+def run_init(arguments: argparse.Namespace, console: Console) -> int:
     name = arguments.name
     if "/" in name or name.startswith(".") or not name.isprintable() or not name:
         raise ConfigError(f"{name!r} cannot name a swarm; use a word such as desk, or give a folder with --session")
@@ -52,8 +38,6 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
         say(text)
     settings, traded = take_from_exchange(settings, traded, say)
     if settings.venue_address:
-        from core.orders.takeover.account import warn_of_positions
-
         warn_of_positions(settings, traded, say)
     session = init_swarm(settings, arguments.session or sessions_root() / name, traded)
     console.print(f"created {session.directory} with the key of operator-0")

@@ -11,40 +11,25 @@ import stat
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO
+from typing import BinaryIO
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command
-from core.commands.hosts.common import add_joined_session_flag, say
+from core.commands.hosts.common import say
+from core.commands.hosts.founding import found, invite
 from core.commands.session_argument import running_session
+from core.session.hosts.admission import QUIET_S
+from core.session.hosts.invitation import Invitation, fingerprint
+from core.session.hosts.strategy_files import FOLDER
+from core.session.project.manifest import read_manifest
+from core.session.project.origin import read_origin
 from core.session.settings import URL_SETTINGS, ConfigError
+from core.session.store import Session
 from net.storage.files import PRIVATE
-
-if TYPE_CHECKING:
-    from core.session.hosts.invitation import Invitation
-    from core.session.store import Session
+from net.transport.roster.follower import fetch_changes
 
 
-def add_invite_command(commands: Commands) -> None:
-    invite = add_command(
-        commands,
-        "invite",
-        "write the invitation from which hosts join; it has the hashes of your strategy's files",
-        example="tradetui invite --output desk.invitation",
-    )
-    invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
-    invite.add_argument("--found", action="store_true", help="make the hosts admitted so far the swarm's first members")
-    add_joined_session_flag(invite)
-    invite.set_defaults(run=_invite)
-
-
-def _invite(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.founding import found, invite
-    from core.session.hosts.admission import QUIET_S
-    from core.session.hosts.invitation import fingerprint
-    from net.transport.roster.follower import fetch_changes
-
+def run_invite(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.output is None and sys.stdout.isatty():
         raise ConfigError("an invitation is a binary file; pipe it to `tradetui join -`, or add --output FILE")
     session = running_session(arguments.session)
@@ -64,10 +49,6 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 def _remarks(session: Session, invitation: Invitation) -> Iterator[str]:
     """Yield what the invitation reveals, and what each host needs besides it."""
-    from core.session.hosts.strategy_files import FOLDER
-    from core.session.project.manifest import read_manifest
-    from core.session.project.origin import read_origin
-
     addresses = [name for name in URL_SETTINGS if "://" in str(invitation.settings.get(name, ""))]
     settings = f"the settings (including {', '.join(addresses)})" if addresses else "the settings"
     revealed = [settings, *(path for path in invitation.files if path.startswith("inputs/"))]

@@ -9,46 +9,17 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_new_session_flag
-from core.commands.hosts.common import ROLES, check_fingerprint, say
+from core.commands.hosts.common import check_fingerprint, say
+from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
 from core.session.home import sessions_root
+from core.session.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
+from core.session.hosts.own_keys import store_listen_address
 from core.session.settings import ConfigError
+from core.session.store import Session
+from core.session.store.use import is_in_use
 
 
-def add_join_command(commands: Commands) -> None:
-    join = add_command(
-        commands,
-        "join",
-        "create this host's key from an invitation, and print its request to join",
-        example="tradetui join desk.invitation --role node --address n1.example:7000",
-    )
-    join.add_argument("file", metavar="FILE", help="the invitation; - reads standard input")
-    join.add_argument("--role", choices=ROLES, default="", help="what to join as; without it, only update the members")
-    join.add_argument("--address", default="", metavar="HOST:PORT", help="UDP address at which the others reach it")
-    join.add_argument("--listen", default="", metavar="HOST:PORT", help="local address, if it differs, as behind NAT")
-    join.add_argument("--fingerprint", metavar="TEXT", help="refuse an invitation that has another fingerprint")
-    join.add_argument("--new-key", action="store_true", help="join as a new member although this host is one already")
-    add_new_session_flag(join, "the session's")
-    join.add_argument("--config", type=Path, metavar="FILE", help="TOML file with this host's own settings and secrets")
-    join.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one of this host's settings")
-    join.add_argument(
-        "--project",
-        type=Path,
-        metavar="DIR",
-        help="for a node: the folder with this host's copy of the strategy's files; default: the working folder",
-    )
-    join.add_argument("--venue-keys", metavar="FILE", help="for a gateway: this host's file with the venue's keys")
-    join.add_argument("--on-alert", metavar="COMMAND|URL", help="for a recorder: where this host sends alerts")
-    join.set_defaults(run=_join)
-
-
-def _join(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
-    from core.session.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
-    from core.session.hosts.own_keys import store_listen_address
-    from core.session.store import Session
-    from core.session.store.use import is_in_use
-
+def run_join(arguments: argparse.Namespace, console: Console) -> int:
     role = arguments.role
     address = arguments.address
     if arguments.file == "-" and sys.stdin.isatty():

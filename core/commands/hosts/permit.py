@@ -5,48 +5,23 @@ from __future__ import annotations
 import argparse
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command
-from core.commands.session_argument import NEWEST, add_session_argument, bot_chain, newest_session
+from core.commands.session_argument import bot_chain, newest_session
+from core.exchanges.connectors.live_permit import PERMIT_BYTES_MAX, delete_permits, sign_permit, store_permit
+from core.exchanges.connectors.live_venue import confirm_live, needs_leave
 from core.model.text.masking import mask_url
+from core.observe.client.place import LocalPlace
 from core.session.process.consoles import remarks
+from core.session.registry.swarms import known_swarms
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.session.store import Session
-
-
-def add_permit_command(commands: Commands) -> None:
-    permit = add_command(
-        commands,
-        "permit",
-        "allow live trading until revoked, so that a gateway can start without a person",
-        example="tradetui permit desk",
-    )
-    add_session_argument(permit, NEWEST)
-    permit.add_argument(
-        "--revoke",
-        action="store_true",
-        help="delete the bot's permits here; a gateway that relies on them stops",
-    )
-    permit.set_defaults(run=_permit)
-
-
-def add_permit_flag(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--permit",
-        metavar="FILE",
-        help="store the permission for live trading that `tradetui permit` printed; - reads standard input",
-    )
+from core.session.store import Session
+from core.session.store.lineage import leads_to
 
 
 def take_permit(session: Session, source: str | None) -> None:
     """Store the signed live-trading permission from `--permit`, if any. Raises SessionError, ConfigError or OSError."""
-    from core.exchanges.connectors.live_permit import PERMIT_BYTES_MAX, store_permit
-
     if source is None:
         return
     if source == "-":
@@ -57,11 +32,7 @@ def take_permit(session: Session, source: str | None) -> None:
     store_permit(session, session.settings(), data.decode("utf-8-sig", errors="replace"))
 
 
-def _permit(arguments: argparse.Namespace, console: Console) -> int:
-    from core.exchanges.connectors.live_permit import sign_permit, store_permit
-    from core.exchanges.connectors.live_venue import confirm_live, needs_leave
-    from core.observe.client.place import LocalPlace
-
+def run_permit(arguments: argparse.Namespace, console: Console) -> int:
     chain = bot_chain(newest_session(arguments.session, console), console)
     session = chain[-1]
     if arguments.revoke:
@@ -88,11 +59,6 @@ def _permit(arguments: argparse.Namespace, console: Console) -> int:
 
 def _revoke(chain: list[Session]) -> int:
     """Delete the permits of all of the bot's sessions, because a unit would pass an earlier one's on."""
-    from core.exchanges.connectors.live_permit import delete_permits
-    from core.session.registry.swarms import known_swarms
-    from core.session.store import Session
-    from core.session.store.lineage import leads_to
-
     beside = (Session(file.parent) for file in chain[0].directory.parent.glob("*/session.toml"))
     others = {*beside, *(swarm.session for swarm in known_swarms())}
     earlier = (each for each in others if leads_to(each, chain[-1]))

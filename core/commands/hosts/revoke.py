@@ -4,30 +4,18 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command
-from core.commands.hosts.common import add_joined_session_flag, say
+from core.commands.hosts.admitting import revoke
+from core.commands.hosts.common import say
+from core.commands.hosts.founding import known_members
 from core.commands.session_argument import running_session
-
-if TYPE_CHECKING:
-    from core.session.store import Session
-
-
-def add_revoke_command(commands: Commands) -> None:
-    revoke = add_command(
-        commands, "revoke", "remove a member from the swarm and cut off its key", example="tradetui revoke node-2"
-    )
-    revoke.add_argument("name", metavar="NAME", help="the member's name, such as node-2")
-    add_joined_session_flag(revoke)
-    revoke.set_defaults(run=_revoke)
+from core.exchanges.connectors.live_venue import needs_leave
+from core.session.store import Session
 
 
-def _revoke(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.admitting import revoke
-
+def run_revoke(arguments: argparse.Namespace, console: Console) -> int:
     session = running_session(arguments.session)
     asyncio.run(revoke(session, arguments.name))
     console.print(f"revoked {arguments.name}")
@@ -36,9 +24,6 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def advise_after_revoking(session: Session, revoked: str) -> None:
-    from core.commands.hosts.founding import known_members
-    from core.exchanges.connectors.live_venue import needs_leave
-
     if revoked.startswith("gateway"):
         say(f"{revoked} may still hold the venue's keys; if its host is not yours any more, revoke them at the venue")
     if revoked.startswith("operator") and needs_leave(session.settings()):

@@ -9,52 +9,28 @@ import pwd
 import shlex
 import subprocess
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command
-from core.commands.hosts.permit import add_permit_flag, take_permit
-from core.commands.session_argument import NEWEST, add_session_argument, bot_chain, newest_session
+from core.commands.hosts.permit import take_permit
+from core.commands.launch.host import own_address
+from core.commands.launch.installed_units import units_of
+from core.commands.launch.units import swarm_name, unit_name, unit_text
+from core.commands.restart import check_runnable
+from core.commands.session_argument import bot_chain, newest_session
+from core.exchanges.connectors.live_permit import pass_permit_on
 from core.session.home import SYSTEM_UNITS, home_directory
+from core.session.hosts.health import health_address
 from core.session.process.consoles import remarks
+from core.session.process.module_command import module_command
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.session.store import Session
-
-
-def add_service_command(commands: Commands) -> None:
-    service = add_command(
-        commands,
-        "service",
-        "write systemd units that run this host's processes of a bot or a session",
-        example="tradetui service desk --output units",
-    )
-    add_session_argument(service, NEWEST)
-    either = service.add_mutually_exclusive_group()
-    either.add_argument("--start", action="store_true", help="also enable the units, and start or restart them")
-    either.add_argument(
-        "--output", type=Path, default=SYSTEM_UNITS, metavar="DIR", help=f"write the units here, not to {SYSTEM_UNITS}"
-    )
-    service.add_argument(
-        "--health",
-        metavar="HOST:PORT",
-        help="serve /healthz and /readyz: the first member at this port, each further one at the next port",
-    )
-    add_permit_flag(service)
-    service.set_defaults(run=_service)
+from core.session.store import Session
+from core.session.store.finding import is_bot
+from core.session.store.lineage import chain_from
+from net.transport.loopback import host_port
 
 
-def _service(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.launch.installed_units import units_of
-    from core.commands.launch.units import swarm_name, unit_name, unit_text
-    from core.commands.restart import check_runnable
-    from core.exchanges.connectors.live_permit import pass_permit_on
-    from core.session.hosts.health import health_address
-    from core.session.store.lineage import chain_from
-    from net.transport.loopback import host_port
-
+def run_service(arguments: argparse.Namespace, console: Console) -> int:
     chain = bot_chain(newest_session(arguments.session, console), console)
     session = chain[-1]
     directory, place = session.directory, shlex.quote(str(session.directory))
@@ -111,8 +87,6 @@ def _service(arguments: argparse.Namespace, console: Console) -> int:
 
 def _home_of_successors(session: Session, user: int) -> Path | None:
     """Return the `TRADETUI_HOME` of the session's owner; None if no session can take over from this one."""
-    from core.session.store.finding import is_bot
-
     if not is_bot(session) or session.is_spread():
         return None
     if user == os.getuid() or os.environ.get("TRADETUI_HOME"):
@@ -127,9 +101,6 @@ def _home_of_successors(session: Session, user: int) -> Path | None:
 
 
 def _command(session: Session, name: str, health: str | None) -> list[str]:
-    from core.commands.launch.host import own_address
-    from core.session.process.module_command import module_command
-
     role, _, number = name.partition("-")
     flags = {"--session": str(session.directory), "--id": number, "--listen": own_address(session, name)}
     words = [word for flag, value in (flags | {"--health": health}).items() if value for word in (flag, value)]

@@ -6,57 +6,41 @@ import argparse
 import asyncio
 import contextlib
 import time
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_live_flag, add_trust_flag
-from core.commands.hosts.permit import add_permit_flag, take_permit
-from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.commands.early_end import reporting_early_end
+from core.commands.hosts.permit import take_permit
+from core.commands.launch.host import host_processes
+from core.commands.launch.start import StartedSwarm, why_it_stopped
+from core.commands.restart import restart
+from core.commands.session_argument import newest_session
 from core.model.errors import SessionError
 from core.model.phase import RunState
 from core.model.verification import Verification
+from core.observe.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks, order_checks
+from core.observe.client.positions.protection import has_stops_within_bar
+from core.observe.client.stop_notices import are_stops_settled, stops_at_start
+from core.session.hosts.admission import awaited
+from core.session.hosts.own_keys import usable_key_files
+from core.session.hosts.systemd import logout_kills_processes
 from core.session.process.consoles import remarks
-from core.session.process.interrupts import ended_by_interrupt
 from core.session.process.waiting import wait_until
-
-if TYPE_CHECKING:
-    from core.commands.launch.start import StartedSwarm
-    from core.session.settings import Settings
-    from core.session.store import Session, SupervisorStatus
+from core.session.settings import Settings
+from core.session.store import Session, SupervisorStatus
 
 POLL_S = 0.1
 CHECKS_WAIT_S = 4.0
 """How long to wait for the nodes to report what they check. The other hosts may not have been started yet."""
 
 
-def add_start_command(commands: Commands) -> None:
-    start = add_command(
-        commands, "start", "start this host's processes of a session in the background", example="tradetui start desk"
-    )
-    add_session_argument(start, NEWEST)
-    start.add_argument("--restart", action="store_true", help="stop the processes first if they are running")
-    add_permit_flag(start)
-    add_live_flag(start)
-    add_trust_flag(start)
-    start.set_defaults(run=_start)
-
-
-def _start(arguments: argparse.Namespace, console: Console) -> int:
-    with ended_by_interrupt():
-        from core.commands.early_end import reporting_early_end
-
-        session = newest_session(arguments.session, console)
+def run_start(arguments: argparse.Namespace, console: Console) -> int:
+    session = newest_session(arguments.session, console)
     with reporting_early_end(session, console):
         return _start_session(session, arguments, console)
 
 
 def _start_session(session: Session, arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.launch.host import host_processes
-    from core.commands.restart import restart
-    from core.session.hosts.admission import awaited
-    from core.session.hosts.systemd import logout_kills_processes
-
     take_permit(session, arguments.permit)
     state = session.running()
     is_idle = state is None or {each.state for each in state.processes} == {"stopped"}
@@ -94,13 +78,9 @@ def _start_session(session: Session, arguments: argparse.Namespace, console: Con
 
 async def _describe_checks(session: Session, settings: Settings) -> str:
     """Say whether the nodes verify each order, and how stops are kept. For a user's strategy, ask the swarm."""
-    from core.observe.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks, order_checks
-
     if not settings.strategy:
         return OrderChecks(Checked.LIMITS, Verification.BUILT_IN).text
     from core.observe.client.link import SwarmLink
-    from core.observe.client.positions.protection import has_stops_within_bar
-    from core.observe.client.stop_notices import are_stops_settled, stops_at_start
 
     with contextlib.suppress(SessionError):  # This host may have no key with which to watch the swarm.
         link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -120,8 +100,6 @@ def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
 
     Either the supervisor gave up restarting the process, or the key was added after the supervisor started.
     """
-    from core.session.hosts.own_keys import usable_key_files
-
     absent, given_up = [], {each.name for each in state.processes if each.state == "stopped"}
     for role in ("node", "gateway", "recorder") if session.is_joined else ():
         keys = usable_key_files(session, role)
@@ -141,8 +119,6 @@ def _wait_until_up(swarm: StartedSwarm) -> str:
 
     Raises SessionError if the supervisor exits first.
     """
-    from core.commands.launch.start import why_it_stopped
-
     while swarm.supervisor.poll() is None:
         state = swarm.session.running()
         if state is not None and state.ready and all(each.state in ("running", "stopped") for each in state.processes):

@@ -7,20 +7,27 @@ import asyncio
 import contextlib
 import sys
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rich.console import Console
 from rich.text import Text
 
-from core.commands.arguments import Commands, add_command
+from core.commands.other_swarms import deleted_session, name_other_swarms
 from core.commands.profile import stop_program
-from core.commands.session_argument import add_session_argument, profiled_program, running_session
+from core.commands.session_argument import profiled_program, running_session
 from core.model.errors import SessionError
+from core.model.records import StopState, VenueState
 from core.model.text.plain_text import plain
+from core.observe.client.stop_notices import are_stops_settled, describe_protection
+from core.observe.client.trading_verdict import Activity, trading_verdict
+from core.session.exit_problems import read_exit_problems
+from core.session.hosts.own_keys import usable_key_files
+from core.session.left_stops import UNKNOWN_HOLDINGS, Holdings, describe_left
 from core.session.process.consoles import PlainConsole, print_error, remarks
-
-if TYPE_CHECKING:
-    from core.session.store import Session
+from core.session.process.waiting import wait_until
+from core.session.registry.account import stored_account
+from core.session.registry.stranded import stop_swarm, stranded_swarm
+from core.session.store import Session, stop_session
 
 SETTLE_S: Final = 5.0
 """How long `--local` waits for the other hosts to replace the leader or the gateway that it has stopped."""
@@ -29,23 +36,7 @@ _OTHERS_UNKNOWN: Final = (
 )
 
 
-def add_stop_command(commands: Commands) -> None:
-    stop = add_command(
-        commands,
-        "stop",
-        "stop a running swarm, on all its hosts, or a profiled program by name; positions stay open",
-        example="tradetui stop desk",
-    )
-    add_session_argument(stop)
-    stop.add_argument(
-        "--local", action="store_true", help="for a swarm on several hosts: stop only what `start` runs on this host"
-    )
-    stop.set_defaults(run=_stop)
-
-
-def _stop(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.other_swarms import deleted_session, name_other_swarms
-
+def run_stop(arguments: argparse.Namespace, console: Console) -> int:
     if (program := profiled_program(arguments.session)) is not None:
         asyncio.run(stop_program(program, console))
         return 0
@@ -63,8 +54,6 @@ def confirm_stop(session: Session) -> None:
     """Ask at the terminal, if there is one, before other hosts are stopped. Raises SessionError unless confirmed."""
     if sys.stdin is None or not sys.stdin.isatty() or not session.is_spread():
         return
-    from core.session.hosts.own_keys import usable_key_files
-
     if not usable_key_files(session, "operator"):  # Without that key, only this host's processes are stopped.
         return
     name = plain(session.directory.name)
@@ -81,12 +70,6 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
 
     Raises SessionError if the swarm cannot be reached.
     """
-    from core.session.exit_problems import read_exit_problems
-    from core.session.left_stops import describe_left
-    from core.session.registry.account import stored_account
-    from core.session.registry.stranded import stop_swarm, stranded_swarm
-    from core.session.store import stop_session
-
     name = session.directory.name
     began_ns = time.time_ns()
     if stranded_swarm(session) is not None or not session.is_remote():
@@ -125,9 +108,6 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
 async def _protection_by_other_hosts(session: Session) -> list[str] | None:
     """Return a line for each open position, as the remaining members report it; None if no node and gateway do."""
     from core.observe.client.client import linked
-    from core.observe.client.stop_notices import are_stops_settled, describe_protection
-    from core.observe.client.trading_verdict import Activity, trading_verdict
-    from core.session.process.waiting import wait_until
 
     with contextlib.suppress(SessionError, OSError):  # This host may have no key, or the others may be down too.
         async with linked(session, read_only=True, past_cycles=False) as client:
@@ -157,13 +137,8 @@ def print_undelivered(session: Session, console: Console) -> None:
 
 
 async def _stop_everywhere(session: Session, console: Console) -> bool:
-    from core.model.records import StopState, VenueState
     from core.observe.client.client import linked
     from core.observe.client.remote.stop import stop_members
-    from core.session.exit_problems import read_exit_problems
-    from core.session.left_stops import UNKNOWN_HOLDINGS, Holdings
-    from core.session.registry.account import stored_account
-    from core.session.store import stop_session
 
     began_ns = time.time_ns()
     async with linked(session, past_cycles=False) as client:

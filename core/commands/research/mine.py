@@ -6,56 +6,24 @@ import argparse
 import math
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_command, add_data_flags, add_number
-from core.model.cores import usable_cores
+from core.model.market.errors import MarketDataError
 from core.session.process.consoles import print_error, remarks
-
-if TYPE_CHECKING:
-    from core.strategy.patterns.mining.clustering import MinedLibrary, MiningSettings
+from core.strategy.patterns.mining.clustering import MinedLibrary, MiningSettings, mine, remove_work, save_library
+from core.strategy.patterns.mining.workers import DaskCluster, LocalProcesses, Workers, WorkersError
+from kernels import cache
 
 SHOWN = 8
 SIGNIFICANT = 0.05
 """Largest p-value at which a library is reported as better than chance."""
 
 
-def add_mine_command(commands: Commands) -> None:
-    mine = add_command(
-        commands,
-        "mine",
-        "build a library of price patterns from market history, and test it out of sample",
-        example="tradetui mine --data us-stocks --out patterns.npz",
-    )
-    add_data_flags(mine)
-    mine.add_argument(
-        "--out", type=Path, default=Path("patterns.npz"), metavar="FILE", help="file to write the pattern library to"
-    )
-    add_number(mine, "--window", 64, "length of each pattern, in market steps")
-    add_number(mine, "--k", 1_000, "number of patterns in the library")
-    add_number(mine, "--horizon", 1, "number of market steps over which the return after a pattern is measured")
-    add_number(mine, "--stride", 1, "number of market steps between the starts of candidate patterns")
-    add_number(mine, "--iterations", 5, "maximum number of iterations when clustering price windows into patterns")
-    add_number(mine, "--seed", 1, "random seed for shuffling returns in the significance test")
-    add_number(mine, "--processes", usable_cores(), "number of processes that mine patterns in parallel")
-    mine.add_argument(
-        "--scheduler",
-        metavar="ADDRESS",
-        help="mine patterns on this Dask cluster (tcp://host:port), not in local processes",
-    )
-    mine.set_defaults(run=run_mine)
-
-
 def run_mine(arguments: argparse.Namespace, console: Console) -> int:
     """Run `tradetui mine`. Return exit code 2 for invalid market data or arguments, 1 if workers are unavailable."""
-    from core.model.market.errors import MarketDataError
-    from core.strategy.patterns.mining.clustering import MiningSettings
-    from core.strategy.patterns.mining.workers import WorkersError
-
     settings = MiningSettings(
         source=arguments.data,
         window=arguments.window,
@@ -82,10 +50,6 @@ def mine_library(
     Finished tasks are kept in `OUT.work` until the library is written, so that an interrupted run can resume. Raises
     what `mine` raises, OSError if `out` cannot be written, and ValueError if `processes` < 1.
     """
-    from core.strategy.patterns.mining.clustering import mine, remove_work, save_library
-    from core.strategy.patterns.mining.workers import DaskCluster, LocalProcesses, Workers
-    from kernels import cache
-
     if processes < 1:
         raise ValueError(f"--processes {processes}: must be at least 1")
     # Select the cache folder of compiled kernels first, so that the workers inherit it.

@@ -4,55 +4,21 @@ from __future__ import annotations
 
 import argparse
 from dataclasses import asdict
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_command
+from core.commands.launch.sweep import Executor, OneAfterAnother, SweepFile, sweep
+from core.commands.launch.sweep_run import SweepSpec, execute, read_spec
 from core.model.errors import SessionError
+from core.observe.analysis.designs import EffectEstimate
 from core.session.process.consoles import print_error, remarks
-from core.session.process.output_file import add_json_flag, write_json
-
-if TYPE_CHECKING:
-    from core.commands.launch.sweep import SweepFile
-    from core.commands.launch.sweep_run import SweepSpec
-    from core.observe.analysis.designs import EffectEstimate
+from core.session.process.output_file import write_json
 
 
-def add_sweep_command(commands: Commands) -> None:
-    sweep = add_command(
-        commands,
-        "sweep",
-        "measure every combination of toggles and settings, starting a new swarm for each",
-        example="tradetui sweep study.toml",
-    )
-    sweep.add_argument(
-        "spec",
-        type=Path,
-        metavar="SPEC.toml",
-        help="TOML file that specifies the sweep, with the keys cycles and replicates and the tables [settings] and "
-        "[factors]",
-    )
-    sweep.add_argument(
-        "--db",
-        type=Path,
-        metavar="FILE",
-        help="database file for the sweep's results; default: the specification file's name with .duckdb",
-    )
-    sweep.add_argument(
-        "--scheduler", metavar="tcp://HOST:PORT", help="run the sweep on the workers of this Dask scheduler"
-    )
-    add_json_flag(sweep)
-    sweep.set_defaults(run=_sweep)
-
-
-def _sweep(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.launch.sweep import Executor, OneAfterAnother, SweepFile, sweep
-    from core.commands.launch.sweep_run import read_spec
-
+def run_sweep(arguments: argparse.Namespace, console: Console) -> int:
     spec = read_spec(arguments.spec)
     _warn_of_outside_venue(spec, console)
     file = SweepFile(arguments.db or arguments.spec.with_suffix(".duckdb"), spec)
@@ -85,7 +51,6 @@ def _warn_of_outside_venue(spec: SweepSpec, console: Console) -> None:
 
 
 def _dask(address: str) -> Any:
-    from core.commands.launch.sweep_run import execute
     from core.strategy.patterns.mining.workers import DaskCluster, WorkersError
 
     try:

@@ -6,26 +6,43 @@ import argparse
 from collections.abc import Sequence
 from dataclasses import asdict
 from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+import numpy as np
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_command, add_number
-from core.commands.session_argument import session_directory
 from core.model.conditions import Condition
 from core.model.errors import SessionError
+from core.model.loop import SpanTree
 from core.model.text.formats import format_amount
 from core.model.text.plain_text import duration, is_plain_ms
 from core.model.toggles import SWITCH_OF_KEY, Toggles, in_words, listed, parse_toggles
+from core.observe.analysis.bootstrap import PairedRatio
+from core.observe.analysis.changed_spans import enclosing_spans
+from core.observe.analysis.direction import inverse
+from core.observe.analysis.ratios import ratio_text
+from core.observe.analysis.stages import plain_name
+from core.observe.ledger.profit import ProfitVerdict, equity_curve, profit_difference
+from core.observe.report.comparison import (
+    MATERIAL_SHARE,
+    Overall,
+    ProfileSeries,
+    Regression,
+    SpanChange,
+    compare_series,
+    load_series,
+    load_warning,
+    may_load_explain_slowdown,
+    overall,
+    save_series,
+    unknown_rows,
+)
+from core.observe.report.experiment_words import fill_harm, fill_words
 from core.session.process.consoles import remarks
-from core.session.process.output_file import add_json_flag, write_json
+from core.session.process.output_file import write_json
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.model.loop import SpanTree
-    from core.observe.report.comparison import Overall, ProfileSeries, Regression, SpanChange
+from core.session.store import find_session
 
 WORSE: Final = 1
 CANNOT_TELL: Final = 3
@@ -38,64 +55,7 @@ NOT_COMPARED = frozenset(("toggles", "cycles", "recording_mb_max"))
 """Settings whose differences are not reported. Two do not affect a cycle; toggles are read from the cycles instead."""
 
 
-def add_compare_command(commands: Commands) -> None:
-    compare = add_command(
-        commands,
-        "compare",
-        "compare two sessions by the time of each stage of the cycle, or by profit; exit code 1 if the second "
-        "is clearly worse, 3 if it cannot tell",
-        example="tradetui compare first second",
-    )
-    compare.add_argument(
-        "before",
-        type=session_directory,
-        metavar="A",
-        help="a session, or a timing profile that `tradetui compare --keep` saved",
-    )
-    compare.add_argument(
-        "after",
-        type=session_directory,
-        metavar="B",
-        nargs="?",
-        help="the second session or saved profile to compare; omit it to only save the timing profile of the first "
-        "with --keep",
-    )
-    compare.add_argument(
-        "--by",
-        choices=("time", "profit"),
-        default="time",
-        help="what to compare between the sessions: the time of each span (a stage of the cycle), or the profit over "
-        "the same market steps",
-    )
-    add_number(compare, "--threshold %", 5.0, "ignore slowdowns smaller than this percentage", low=0, high=1_000)
-    compare.add_argument(
-        "--toggles",
-        metavar="TOGGLES",
-        help="compare the cycles that ran with these toggles; default: the toggles most common in both sessions",
-    )
-    compare.add_argument(
-        "--keep",
-        type=Path,
-        metavar="FILE",
-        help="save the timing profile of the second session (or of the only one given) to this file for later "
-        "comparison",
-    )
-    compare.add_argument("--print-only", action="store_true", help="exit with code 0 whatever the comparison shows")
-    add_json_flag(compare)
-    compare.set_defaults(run=_compare)
-
-
-def _compare(arguments: argparse.Namespace, console: Console) -> int:
-    from core.observe.analysis.stages import plain_name
-    from core.observe.report.comparison import (
-        MATERIAL_SHARE,
-        compare_series,
-        load_series,
-        may_load_explain_slowdown,
-        overall,
-        save_series,
-    )
-
+def run_compare(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.by == "profit":
         return _compare_profit(arguments, console)
     if arguments.after is None and arguments.keep is None:
@@ -159,8 +119,6 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
 
 def _doubt(found: Regression, before: ProfileSeries, after: ProfileSeries) -> str:
     """Return why a comparison that shows no sure slowdown may be wrong; otherwise an empty string."""
-    from core.observe.report.comparison import load_warning
-
     if load_warning(before, after):
         return "cannot tell the code's effect from the load's: repeat both on an idle machine"
     if found.material_slowdowns:
@@ -169,9 +127,6 @@ def _doubt(found: Regression, before: ProfileSeries, after: ProfileSeries) -> st
 
 
 def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) -> list[str]:
-    from core.observe.analysis.ratios import ratio_text
-    from core.observe.report.experiment_words import fill_words
-
     cycle = f"{duration(means.before_ms)} → {duration(means.after_ms)}"
     if (ratio := means.ratio) is not None:
         subject = f"{after.name} is " if ratio.excludes_one else ""
@@ -186,8 +141,6 @@ def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) 
 
 def _whole_verdict(found: Regression, means: Overall, tree: SpanTree) -> str:
     """Return the verdict on the spans, with what their medians hide: rare heavy cycles, and late or lost fills."""
-    from core.observe.report.experiment_words import fill_harm
-
     hidden = []
     if means.is_slower(found.threshold) and not found.changes[0].slowdown:
         hidden.append(f"the mean cycle takes {means.after_ms / means.before_ms:.2f}× as long")
@@ -200,8 +153,6 @@ def _whole_verdict(found: Regression, means: Overall, tree: SpanTree) -> str:
 
 def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
     """Return `means` for the JSON result. Like those of the spans, the ratios are after ÷ before."""
-    from core.observe.analysis.bootstrap import PairedRatio
-    from core.observe.analysis.direction import inverse
 
     def bounds(ratio: PairedRatio | None) -> dict[str, float | None]:
         return dict.fromkeys(("ratio", "low", "high")) if ratio is None else asdict(inverse(ratio))
@@ -214,11 +165,6 @@ def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
 
 
 def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
-    import numpy as np
-
-    from core.observe.ledger.profit import ProfitVerdict, equity_curve, profit_difference
-    from core.session.store import find_session
-
     if arguments.after is None or arguments.keep is not None:
         raise ConfigError("--by profit needs two sessions, and cannot be used with --keep")
     sessions = [find_session(path) for path in (arguments.before, arguments.after)]
@@ -293,9 +239,6 @@ def _setting(series: ProfileSeries) -> str:
 
 def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
     """Describe the differences in machine, load, settings, captions and spans, which may explain a change."""
-    from core.observe.analysis.stages import plain_name
-    from core.observe.report.comparison import load_warning, unknown_rows
-
     found = [
         f"not the same {name}: {before.machine.get(name, 'unknown')}, then {after.machine.get(name, 'unknown')}"
         for name in MACHINE_KEYS
@@ -368,8 +311,6 @@ def _table_of_stages(found: Regression, *, title: str, setting: str, after: Prof
 
 
 def _indented(span: str, tree: SpanTree) -> str:
-    from core.observe.analysis.stages import plain_name
-
     depth = tree.depths[tree.index[span]] if span in tree else 1
     return " " * depth + plain_name(span, tree)
 
@@ -415,7 +356,6 @@ def _style(change: SpanChange) -> str:
 
 def _innermost(changes: Sequence[SpanChange], tree: SpanTree) -> list[SpanChange]:
     """Leave out each stage of which one nested stage explains most of the change. The whole cycle stays."""
-    from core.observe.analysis.changed_spans import enclosing_spans
 
     def is_explained(outer: SpanChange) -> bool:
         nested = (each for each in changes if outer.name in enclosing_spans(each.name, tree))
@@ -426,8 +366,6 @@ def _innermost(changes: Sequence[SpanChange], tree: SpanTree) -> list[SpanChange
 
 def where_it_went(found: Regression, tree: SpanTree) -> str:
     """Return a sentence with the change in cycle time and the spans that changed by the most milliseconds."""
-    from core.observe.analysis.stages import plain_name
-
     cycle, *spans = _innermost(found.changes, tree)
     moved = sorted(spans, key=lambda change: -abs(change.growth_ms))[:MOST_MOVED]
     said = [f"{plain_name(each.name, tree)} {_signed(each.growth_ms, cycle.before_ms)}" for each in moved]
@@ -436,8 +374,6 @@ def where_it_went(found: Regression, tree: SpanTree) -> str:
 
 
 def verdict(found: Regression, tree: SpanTree) -> str:
-    from core.observe.analysis.stages import plain_name
-
     if not found.slowdowns:
         return f"no span is significantly slower by {found.threshold:.0%} or more"
     return f"slower by {found.threshold:.0%} or more: " + ", ".join(

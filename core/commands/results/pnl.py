@@ -6,44 +6,23 @@ import argparse
 import contextlib
 import gc
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command
-from core.commands.hosts.gather import add_local_flag, gathered
-from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.commands.hosts.gather import gathered
+from core.commands.results.earnings import Earnings
+from core.commands.session_argument import newest_session
 from core.model.errors import SessionError
+from core.observe.ledger.chain import read_ledger
+from core.observe.ledger.round_trips import ROUND_TRIP_COLUMNS
+from core.observe.report.spreadsheet import write_table
 from core.session.hosts.records import Part
-from core.session.process.output_file import add_json_flag, output_file, write_json
+from core.session.process.output_file import write_json
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.session.store import Session
+from core.session.store import Session
 
 
-def add_pnl_command(commands: Commands) -> None:
-    pnl = add_command(
-        commands,
-        "pnl",
-        "show what a bot has earned since its first start: in all, by day or month, by symbol and by trade",
-        example="tradetui pnl first",
-    )
-    add_session_argument(pnl, NEWEST)
-    add_json_flag(pnl)
-    pnl.add_argument(
-        "--round-trips", type=output_file, metavar="FILE", help="write every closed position to this file as CSV"
-    )
-    add_local_flag(pnl)
-    pnl.set_defaults(run=_pnl)
-
-
-def _pnl(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.results.earnings import Earnings
-    from core.observe.ledger.chain import read_ledger
-    from core.observe.ledger.round_trips import ROUND_TRIP_COLUMNS
-    from core.observe.report.spreadsheet import write_table
-
+def run_pnl(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.json and arguments.round_trips and arguments.json.resolve() == arguments.round_trips.resolve():
         raise ConfigError(f"--round-trips {arguments.round_trips} would overwrite the file of --json; name another")
     session = newest_session(arguments.session, console)

@@ -5,66 +5,33 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable
 from dataclasses import asdict
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rich.console import Console
 from rich.text import Text
 
-from core.commands.arguments import Commands, add_command
-from core.commands.hosts.gather import add_local_flag, gathered
+from core.commands.hosts.gather import gathered
 from core.commands.results.compare import toggles_of
-from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.commands.results.ledger_page import Trading, read_trading
+from core.commands.results.pnl import trading_parts
+from core.commands.session_argument import newest_session
+from core.model.hangs import hangs_json
 from core.model.text.plain_text import plain
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
+from core.observe.report.document import document_of, document_without_timing
+from core.observe.report.evidence import TooFewCyclesError, read_evidence
+from core.observe.report.export import stored_functions
+from core.observe.report.layout import Document, to_html, to_markdown
+from core.observe.report.report import make_report, to_dict, trading_fields
+from core.observe.report.slow_causes import SlowCauses, read_slow_causes
+from core.session.hosts.records import Part
 from core.session.process.consoles import remarks
-from core.session.process.output_file import add_json_flag, write_json
+from core.session.process.output_file import write_json
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.observe.report.layout import Document
-    from core.observe.report.slow_causes import SlowCauses
-    from core.session.store import Session
+from core.session.store import Session, SessionError
 
 
-def add_report_command(commands: Commands) -> None:
-    report = add_command(
-        commands,
-        "report",
-        "report where a session's cycles spend their time, what helped, and what your strategy earned",
-        example="tradetui report first --html first.html",
-    )
-    add_session_argument(report, NEWEST)
-    report.add_argument("--html", type=Path, metavar="FILE", help="write the report as one HTML file")
-    report.add_argument("--md", type=Path, metavar="FILE", help="write the report as a Markdown file")
-    add_json_flag(report)
-    add_local_flag(report)
-    report.add_argument(
-        "--toggles",
-        metavar="TOGGLES",
-        help="report on the cycles that ran with these toggles; default: the toggles at the start of the last"
-        " experiment",
-    )
-    report.add_argument(
-        "--days",
-        metavar="KEY=N,...",
-        default="",
-        help="your estimate of the days of work that each optimisation would take, such as x=2 for two days on toggle "
-        "x; the report ranks them by time saved per day",
-    )
-    report.set_defaults(run=_report)
-
-
-def _report(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.results.ledger_page import Trading, read_trading
-    from core.commands.results.pnl import trading_parts
-    from core.observe.report.document import document_of, document_without_timing
-    from core.observe.report.evidence import TooFewCyclesError, read_evidence
-    from core.observe.report.export import stored_functions
-    from core.observe.report.report import make_report, to_dict, trading_fields
-    from core.observe.report.slow_causes import read_slow_causes
-    from core.session.hosts.records import Part
-
+def run_report(arguments: argparse.Namespace, console: Console) -> int:
     session = newest_session(arguments.session, console, programs=True)
     if session.is_program:
         return _report_on_program(session, arguments, console)
@@ -99,11 +66,8 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _report_on_program(session: Session, arguments: argparse.Namespace, console: Console) -> int:
-    from core.model.hangs import hangs_json
     from core.observe.report.program.document import document_of, document_without_cycles
     from core.observe.report.program.findings import make_program_report, read_run, to_dict
-    from core.observe.report.slow_causes import read_slow_causes
-    from core.session.store import SessionError
 
     if arguments.days:
         raise ConfigError("--days ranks a swarm's optimisations, and this session is a profiled program; omit it")
@@ -134,8 +98,6 @@ def _write(
     console: Console,
 ) -> int:
     """Write the files that `arguments` name, or else print the report."""
-    from core.observe.report.layout import to_html, to_markdown
-
     if arguments.md is not None:
         arguments.md.write_text(to_markdown(document), encoding="utf-8")
     if arguments.json is not None:

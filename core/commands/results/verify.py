@@ -9,30 +9,15 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_command
-from core.commands.hosts.gather import add_local_flag, gathered
-from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.commands.hosts.gather import gathered
+from core.commands.session_argument import newest_session
 from core.model.text.plain_text import plain
-from core.session.process.output_file import add_json_flag, write_json
+from core.orders.accounting.verify import verify
+from core.session.hosts.records import Part
+from core.session.process.output_file import write_json
 
 
-def add_verify_command(commands: Commands) -> None:
-    verify = add_command(
-        commands,
-        "verify",
-        "check in a session's logs and journals that no decision was lost and no order was sent twice",
-        example="tradetui verify first",
-    )
-    add_session_argument(verify, NEWEST)
-    add_json_flag(verify)
-    add_local_flag(verify)
-    verify.set_defaults(run=_verify)
-
-
-def _verify(arguments: argparse.Namespace, console: Console) -> int:
-    from core.orders.accounting.verify import verify
-    from core.session.hosts.records import Part
-
+def run_verify(arguments: argparse.Namespace, console: Console) -> int:
     session = newest_session(arguments.session, console)
     with gathered(session, (Part.VENUE, Part.LOG, Part.JOURNAL), console, local=arguments.local) as records:
         verdict = verify(records.session)

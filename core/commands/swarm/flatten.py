@@ -5,40 +5,31 @@ from __future__ import annotations
 import argparse
 import asyncio
 import sys
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command
+from core.commands.hosts.first_halt import default_reason
 from core.commands.launch.loading.phase import finish_loading
-from core.commands.session_argument import add_session_argument, running_session
+from core.commands.other_swarms import name_other_swarms, name_swarm
+from core.commands.session_argument import running_session
+from core.observe.client.client import attached
+from core.observe.client.flatten import (
+    being_closed,
+    flatten,
+    instruments_named,
+    positions_text,
+    replacement_warning,
+    what_remains,
+)
 from core.session.process.consoles import remarks
+from core.session.process.waiting import wait_until
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.session.store import Session
+from core.session.store import Session
 
 CONNECT_TIMEOUT_S = 10.0
 
 
-def add_flatten_command(commands: Commands) -> None:
-    flatten = add_command(
-        commands,
-        "flatten",
-        "close all or some positions now, then only reduce",
-        example="tradetui flatten --symbols BTCUSDT",
-    )
-    add_session_argument(flatten)
-    flatten.add_argument("--symbols", metavar="A,B", help="the positions to close (default: all)")
-    flatten.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    flatten.add_argument("--wait", type=float, metavar="SECONDS", help="how long to wait for the fills (default: 15 s)")
-    flatten.add_argument("--reason", default="", help="reason, shown in every monitor and kept in the log")
-    flatten.set_defaults(run=_flatten)
-
-
-def _flatten(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.other_swarms import name_other_swarms
-
+def run_flatten(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.wait is not None and not arguments.wait >= 0:
         raise ConfigError(f"--wait {arguments.wait:g}: expected 0 or more seconds")
     names = [name for part in (arguments.symbols or "").split(",") if (name := part.strip())]
@@ -53,19 +44,6 @@ def _flatten(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def _connected(session: Session, names: list[str], arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.first_halt import default_reason
-    from core.commands.other_swarms import name_swarm
-    from core.observe.client.client import attached
-    from core.observe.client.flatten import (
-        being_closed,
-        flatten,
-        instruments_named,
-        positions_text,
-        replacement_warning,
-        what_remains,
-    )
-    from core.session.process.waiting import wait_until
-
     def say(text: str) -> None:
         console.print(text)
 

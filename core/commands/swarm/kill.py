@@ -6,43 +6,24 @@ import argparse
 import asyncio
 import io
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_reason_flag
-from core.commands.session_argument import add_session_argument, running_session
+from core.commands.other_swarms import deleted_session, name_other_swarms, name_swarm, session_elsewhere
+from core.commands.session_argument import running_session
+from core.commands.swarm.protection import print_stops_after_halt
+from core.commands.swarm.trading import cancel_stops, change_trading
 from core.model.errors import SessionError
+from core.model.state.signed_changes import TradingState
 from core.session.home import home_directory
 from core.session.process.consoles import PlainConsole, print_error, remarks
-
-if TYPE_CHECKING:
-    from core.session.registry.swarms import KnownSwarm
-    from core.session.store import Session
-
-
-def add_kill_command(commands: Commands) -> None:
-    kill = add_command(
-        commands,
-        "kill",
-        "kill switch: send no further order and cancel the open ones, except stops; positions stay open, and "
-        "`tradetui reduce` followed by `tradetui flatten` closes them",
-        example='tradetui kill --reason "wrong prices"',
-    )
-    add_reason_flag(kill)
-    add_session_argument(kill, "every swarm that trades at an exchange, or else the newest")
-    kill.add_argument("--all", action="store_true", help="halt all your swarms, also those on paper")
-    kill.add_argument(
-        "--cancel-stops",
-        action="store_true",
-        help="also cancel the stop orders that rest at the exchange; `tradetui resume` places them again",
-    )
-    kill.set_defaults(run=_kill)
+from core.session.registry.stranded import stop_swarm
+from core.session.registry.swarms import KnownSwarm, active_swarms, swarms_at_exchanges
+from core.session.store import Session
+from core.session.store.presence import has_folder
 
 
-def _kill(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.other_swarms import deleted_session
-
+def run_kill(arguments: argparse.Namespace, console: Console) -> int:
     reason = arguments.reason
     if arguments.all and arguments.session is not None:
         raise SessionError("nothing was halted: give either --all or a session")
@@ -61,9 +42,6 @@ async def kill_default(reason: str, console: Console, *, cancels_stops: bool = F
 
     Raises SessionError.
     """
-    from core.commands.other_swarms import name_other_swarms
-    from core.session.registry.swarms import swarms_at_exchanges
-
     swarms = swarms_at_exchanges()
     sessions = [swarm.session for swarm in swarms] or [_newest_session(console)]
     try:
@@ -75,8 +53,6 @@ async def kill_default(reason: str, console: Console, *, cancels_stops: bool = F
 
 
 def _newest_session(console: Console) -> Session:
-    from core.commands.other_swarms import session_elsewhere
-
     session = session_elsewhere()
     if session is None:
         return running_session(None)
@@ -86,8 +62,6 @@ def _newest_session(console: Console) -> Session:
 
 async def kill_all(reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
     """Halt all swarms, and return whether each has halted. Raises SessionError if none is running."""
-    from core.session.registry.swarms import active_swarms
-
     swarms = active_swarms()
     if not swarms:
         raise SessionError(f"no swarm is running with the home directory {home_directory()}, so nothing was halted")
@@ -121,13 +95,6 @@ async def _halt_among_others(swarm: KnownSwarm, reason: str, console: Console, *
 
 
 async def _halt(session: Session, reason: str, console: Console, *, cancels_stops: bool) -> bool:
-    from core.commands.other_swarms import name_swarm
-    from core.commands.swarm.protection import print_stops_after_halt
-    from core.commands.swarm.trading import cancel_stops, change_trading
-    from core.model.state.signed_changes import TradingState
-    from core.session.registry.stranded import stop_swarm
-    from core.session.store.presence import has_folder
-
     if has_folder(session):
         has_halted = await change_trading(session, TradingState.HALTED, reason, console)
         is_cancelling = cancels_stops and await cancel_stops(session, reason, console)

@@ -10,21 +10,18 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain, compress
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_command
-from core.commands.session_argument import add_session_argument, running_session
+from core.commands.session_argument import running_session
 from core.model.errors import SessionError
+from core.model.records import Fault
+from core.observe.client.client import SwarmClient, attached, change_members, running_epoch
 from core.session.process.waiting import wait_until
+from core.session.store import NODES_MAX, Session
+from net.consensus.effects import ReplicaStatus
 from net.consensus.membership import Member, Membership, MembershipError
-
-if TYPE_CHECKING:
-    from core.observe.client.client import SwarmClient
-    from core.session.store import Session
-    from net.consensus.effects import ReplicaStatus
 
 TIMEOUT_S = 120.0
 LEADER_S = 15.0
@@ -32,28 +29,7 @@ NEAR_ENTRIES = 64
 """A learner is promoted to voter once it is within this many entries of the highest commit index."""
 
 
-def add_members_command(commands: Commands) -> None:
-    members = add_command(
-        commands,
-        "members",
-        "show the voting nodes (the default), or add and remove nodes",
-        example="tradetui members add",
-    )
-    actions = members.add_subparsers(dest="action", metavar="ACTION")
-    add_session_argument(add_command(actions, "show", "list every member", example="tradetui members show desk"))
-    add = add_command(
-        actions, "add", "start another node and add it to the voting nodes", example="tradetui members add desk"
-    )
-    add_session_argument(add)
-    remove = add_command(
-        actions, "remove", "remove a node from the swarm and end its process", example="tradetui members remove --id 4"
-    )
-    remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
-    add_session_argument(remove)
-    members.set_defaults(run=_members, session=None)
-
-
-def _members(arguments: argparse.Namespace, console: Console) -> int:
+def run_members(arguments: argparse.Namespace, console: Console) -> int:
     session = running_session(arguments.session)
     if arguments.action == "add":
         asyncio.run(add_node(session, console))
@@ -66,8 +42,6 @@ def _members(arguments: argparse.Namespace, console: Console) -> int:
 
 async def show_members(session: Session, console: Console) -> None:
     """Print each node's voting status, commit index, reachability and newest supported log version."""
-    from core.observe.client.client import attached, running_epoch
-
     async with attached(session, LEADER_S, read_only=session.is_remote()) as client:
         epoch = await running_epoch(client)
         await asyncio.gather(*(client.reach(node) for node in epoch.membership.nodes))
@@ -94,9 +68,6 @@ async def add_node(session: Session, console: Console) -> int:
     A learner left by an earlier call is chosen first, and the id of a former member last. Raises SessionError if no
     node is available, or if a step takes longer than `TIMEOUT_S`.
     """
-    from core.observe.client.client import attached, change_members, running_epoch
-    from core.session.store import NODES_MAX
-
     _refuse_if_joined(session, "`tradetui invite`, `join` and `admit` add a host")
     async with attached(session, TIMEOUT_S) as client:
         membership = (await running_epoch(client)).membership
@@ -138,8 +109,6 @@ async def remove_node(session: Session, node: int, console: Console) -> None:
 
     Raises SessionError if the node is neither a member nor running, or if the swarm needs its vote.
     """
-    from core.observe.client.client import attached, change_members, running_epoch
-
     _refuse_if_joined(session, f"`tradetui revoke node-{node}` removes the node")
     async with attached(session, TIMEOUT_S) as client:
         before = (await running_epoch(client)).membership
@@ -188,8 +157,6 @@ def _want(session: Session, nodes: tuple[int, ...]) -> None:
 
 
 def _dismiss(session: Session, node: int) -> None:
-    from core.model.records import Fault
-
     _want(session, tuple(each for each in session.wanted_nodes() if each != node))
     session.set_fault(node, Fault.NONE)  # A later node with this id must not inherit the injected fault.
 

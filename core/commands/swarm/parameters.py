@@ -5,39 +5,22 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_command
-from core.commands.session_argument import add_session_argument, session_and_changes
-
-if TYPE_CHECKING:
-    from core.model.node_status import OwnParameter
-    from core.session.store import Session
+from core.commands.session_argument import session_and_changes
+from core.model.node_status import OwnParameter, own_parameters
+from core.observe.client.client import attached
+from core.session.store import Session, SessionError
+from core.session.strategy_source import parse_parameters
+from core.strategy.load import check_parameters
 
 TIMEOUT_S: Final = 10.0
 
 
-def add_parameters_command(commands: Commands) -> None:
-    parameters = add_command(
-        commands,
-        "parameters",
-        "show the parameters of your own strategy; change them while it trades",
-        example="tradetui parameters steps=30",
-    )
-    parameters.add_argument(
-        "changes",
-        nargs="*",
-        metavar="SESSION|NAME=VALUE",
-        help="the session, followed by any strategy parameters to change, as NAME=VALUE",
-    )
-    add_session_argument(parameters, word=False)
-    parameters.set_defaults(run=_parameters)
-
-
-def _parameters(arguments: argparse.Namespace, console: Console) -> int:
+def run_parameters(arguments: argparse.Namespace, console: Console) -> int:
     session, changes = session_and_changes(arguments)
     asyncio.run(parameters_command(session, changes, console))
     return 0
@@ -48,9 +31,6 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
 
     Raises SessionError if the swarm is not running, has no such parameter, or rejects the change.
     """
-    from core.model.node_status import own_parameters
-    from core.observe.client.client import attached
-
     async with attached(session, TIMEOUT_S, read_only=not changes and session.is_remote()) as client:
         known = own_parameters(client.snapshot().nodes)
         if changes:
@@ -61,10 +41,6 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
 
 def checked(changes: Sequence[str], known: Sequence[OwnParameter]) -> dict[str, float]:
     """Parse and validate words such as `fast=20`. Raises SessionError that lists the allowed names or values."""
-    from core.session.store import SessionError
-    from core.session.strategy_source import parse_parameters
-    from core.strategy.load import check_parameters
-
     try:
         values = parse_parameters(",".join(changes))
         check_parameters(values, known)

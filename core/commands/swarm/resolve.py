@@ -5,22 +5,18 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_command
-from core.commands.session_argument import add_session_argument, running_session
+from core.commands.session_argument import running_session
+from core.model.resolution import OrderInDoubt
 from core.model.text.formats import TimeForm, format_time
+from core.observe.client.client import SwarmClient, linked
 from core.session.process.consoles import remarks
 from core.session.process.waiting import wait_until
 from core.session.settings import ConfigError
-
-if TYPE_CHECKING:
-    from core.model.resolution import OrderInDoubt
-    from core.observe.client.client import SwarmClient
-    from core.session.store import Session
+from core.session.store import Session, SessionError
 
 CONNECT_TIMEOUT_S = 10.0
 HOW_TO_RESOLVE = (
@@ -29,41 +25,7 @@ HOW_TO_RESOLVE = (
 )
 
 
-def add_resolve_command(commands: Commands) -> None:
-    resolve = add_command(
-        commands,
-        "resolve",
-        "list the orders in doubt (the venue may or may not have them), and settle them by hand",
-        example="tradetui resolve desk",
-    )
-    add_session_argument(resolve)
-    which = resolve.add_mutually_exclusive_group()
-    which.add_argument(
-        "--order",
-        metavar="ID",
-        help="confirm that this order can no longer reach the venue; the gateway looks it up once more, and books its "
-        "fills or closes it",
-    )
-    which.add_argument(
-        "--all",
-        action="store_true",
-        help="apply --order to every order in doubt that the gateway cannot settle by itself",
-    )
-    resolve.add_argument(
-        "--filled",
-        default="",
-        metavar="QUANTITY",
-        help="with --order: the filled quantity that your account statement shows, or 0; used only if the gateway "
-        "cannot find the order at the venue",
-    )
-    resolve.add_argument("--price", default="", metavar="PRICE", help="average price of the fill given with --filled")
-    resolve.add_argument(
-        "--fee", default="", metavar="AMOUNT", help="fee paid for the fill given with --filled, in the quote currency"
-    )
-    resolve.set_defaults(run=_resolve)
-
-
-def _resolve(arguments: argparse.Namespace, console: Console) -> int:
+def run_resolve(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.filled and not arguments.order:
         raise ConfigError("--filled describes a single order; name it with --order ID")
     if (arguments.price or arguments.fee) and not arguments.filled:
@@ -72,16 +34,12 @@ def _resolve(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def _connected(session: Session, arguments: argparse.Namespace, console: Console) -> int:
-    from core.observe.client.client import linked
-
     async with linked(session, read_only=session.is_remote() and not (arguments.order or arguments.all)) as client:
         return await resolve_orders(client, arguments, console)
 
 
 async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, console: Console) -> int:
     """List or settle the orders in doubt; return the exit code. Raises SessionError if the gateway does not respond."""
-    from core.session.store import SessionError
-
     # A connection is not enough: only the gateways' first reports show which of them is the standby.
     await wait_until(lambda: any(each.state == "active" for each in client.snapshot().gateways), CONNECT_TIMEOUT_S)
     if arguments.order:

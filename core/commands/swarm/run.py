@@ -7,41 +7,15 @@ import asyncio
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_fresh_flag, add_live_flag, add_new_session_flag
-from core.commands.settings_flags import add_settings_flags, settings_of
+from core.commands.early_end import reporting_early_end, unmanaged_text
+from core.commands.launch.run import follow_run
+from core.commands.settings_flags import settings_of
+from core.commands.swarm.starting import start_bot
 from core.session.process.consoles import remarks
-from core.session.process.interrupts import ended_by_interrupt
-from core.session.process.output_file import add_json_flag
 from core.session.settings import ConfigError
 
 
-def add_run_command(commands: Commands) -> None:
-    run = add_command(
-        commands,
-        "run",
-        "trade without the monitor; --json records how long each stage of the cycle took",
-        example="tradetui run --cycles 100 --toggles optimised --json result.json",
-    )
-    run.add_argument(
-        "--cycles",
-        type=int,
-        metavar="N",
-        help="number of cycles to trade; without it, a live market trades until stopped",
-    )
-    add_json_flag(run)
-    add_new_session_flag(run)
-    add_fresh_flag(run)
-    add_live_flag(run)
-    add_settings_flags(run)
-    run.set_defaults(run=_run)
-
-
-def _run(arguments: argparse.Namespace, console: Console) -> int:
-    with ended_by_interrupt():
-        from core.commands.early_end import reporting_early_end, unmanaged_text
-        from core.commands.launch.run import follow_run
-        from core.commands.swarm.starting import start_bot
-
+def run_run(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.cycles is not None and arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
     settings = settings_of(arguments)

@@ -5,50 +5,22 @@ from __future__ import annotations
 import argparse
 import asyncio
 import time
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_number
-from core.commands.session_argument import add_session_argument, running_session
+from core.commands.session_argument import running_session
 from core.model.text.formats import TimeForm, format_time
+from core.observe.analysis.drift import DriftTracker
+from core.observe.analysis.statistics import newer_than
+from core.observe.client.client import SwarmClient
 from core.session.process.consoles import remarks
-
-if TYPE_CHECKING:
-    from core.session.store import Session
+from core.session.store import Session
+from core.session.store.attendance import Attendance
 
 POLL_S = 0.2
 
 
-def add_watch_command(commands: Commands) -> None:
-    watch = add_command(
-        commands,
-        "watch",
-        "report whether a running swarm becomes slower than in its first cycles",
-        example="tradetui watch --looks 3",
-    )
-    add_session_argument(watch)
-    add_number(
-        watch,
-        "--window N",
-        150,
-        "number of cycles in the initial reference window and in each later window that is compared with it",
-        low=30,
-    )
-    add_number(
-        watch,
-        "--looks N",
-        0,
-        "stop after N comparisons of recent cycle times with the initial ones (0: never stop); exit code 1 if the "
-        "swarm is then slower",
-        low=0,
-    )
-    watch.set_defaults(run=_watch)
-
-
-def _watch(arguments: argparse.Namespace, console: Console) -> int:
-    from core.session.store.attendance import Attendance
-
+def run_watch(arguments: argparse.Namespace, console: Console) -> int:
     session = running_session(arguments.session)
     with Attendance(session).attending():
         return asyncio.run(watch(session, arguments.window, arguments.looks, console))
@@ -60,10 +32,6 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
     Return exit code 1 if the swarm is slower in the last window. Raises SessionError if the swarm is not running or
     stops early.
     """
-    from core.observe.analysis.drift import DriftTracker
-    from core.observe.analysis.statistics import newer_than
-    from core.observe.client.client import SwarmClient
-
     session.must_run()
     client = SwarmClient(session, owns_swarm=False, read_only=True)
     # On connection a node also sends its past cycles; `since_ns` keeps them out of the reference window.

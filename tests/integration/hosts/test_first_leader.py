@@ -12,7 +12,7 @@ import pytest
 from rich.console import Console
 
 from core.commands.hosts.founding import init_swarm
-from core.commands.hosts.status import _status
+from core.commands.hosts.status import run_status
 from core.node.node import Node
 from core.session.settings import load_settings
 from core.session.store import GATEWAY_ID
@@ -64,7 +64,7 @@ def test_status_says_when_an_election_has_separated_leader_and_gateway(
                 output = io.StringIO()
                 file = tmp_path / "status.json"
                 arguments = argparse.Namespace(session=swarm.session.directory, json=file)
-                await asyncio.to_thread(_status, arguments, Console(file=output, width=200))
+                await asyncio.to_thread(run_status, arguments, Console(file=output, width=200))
                 return json.loads(file.read_text())["leader_beside_gateway"], "on different hosts" in output.getvalue()
 
             assert await status() == (True, False)

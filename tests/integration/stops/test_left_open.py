@@ -90,7 +90,7 @@ def test_stopping_one_host_says_what_protects_each_position(
             with monkeypatch.context() as patch:
                 patch.setattr(Session, "is_remote", lambda session: True)
                 if others == "run":
-                    patch.setattr("core.session.store.stop_session", AsyncMock(return_value=True))
+                    patch.setattr("core.commands.hosts.stop.stop_session", AsyncMock(return_value=True))
                 await stop(swarm.rig.swarm.session, Console(file=output, width=200), local=True)
             printed = capsys.readouterr().err + output.getvalue()
             assert "AAAUSDT: a stop order for 100 at 95 rests at the venue" in printed

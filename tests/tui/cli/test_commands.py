@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import os
+import pkgutil
+import re
 import signal
 import subprocess
 import sys
@@ -25,6 +27,7 @@ from core.session.settings import load_settings
 from core.session.store import Session, SessionError, create_session
 from net.identity import ROLES
 from tests.support.command_line import said
+from tests.support.paths import REPOSITORY
 from tests.support.sessions.running import session_that_runs
 from tui.cli.commands import GROUPS, build_parser
 
@@ -433,3 +436,11 @@ def test_an_interrupt_never_reaches_the_import_of_duckdb(tmp_path: Path, words: 
     command = [sys.executable, "-c", INTERRUPTED_AT_DUCKDB, *words]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (-signal.SIGINT, b"")
+
+
+@pytest.mark.slow
+def test_every_named_handler_exists() -> None:
+    sources = "".join(file.read_text(encoding="utf-8") for file in REPOSITORY.glob("core/commands/*/arguments.py"))
+    names = re.findall(r'run=handler\("(.+?)"\)', sources)
+    assert names
+    assert all(callable(pkgutil.resolve_name(name)) for name in names)

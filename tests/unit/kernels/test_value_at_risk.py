@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
-from core.commands.research.risk import PATHS, show_risk
+from core.commands.research.risk import run_risk
 from core.commands.research.risk_methods import FRESH, SOBOL, risk_methods
 from kernels.backtest import christoffersen, conditional_coverage, kupiec, traffic_light
 from kernels.risk import parametric_var_es
@@ -29,6 +29,7 @@ from kernels.value_at_risk import (
 )
 from tests.support.market.recordings import panel
 from tests.support.tiers import sized
+from tui.cli.commands import build_parser
 
 
 def test_cornish_fisher_has_dowds_figure() -> None:
@@ -154,9 +155,9 @@ def test_bad_input_is_refused(call: Callable[[], object], message: str) -> None:
 @pytest.mark.slow
 def test_command_shows_every_method_with_its_backtest(tmp_path: Path) -> None:
     console, path = Console(file=io.StringIO(), width=120), tmp_path / "risk.json"
-    show_risk("us-stocks", 0.99, 60, path, console)
+    run_risk(build_parser().parse_args(["risk", "--steps=60", f"--json={path}"]), console)
     document = json.loads(path.read_text(encoding="utf-8"))
-    assert [row["method"] for row in document["methods"]] == list(risk_methods(PATHS))
+    assert [row["method"] for row in document["methods"]] == list(risk_methods(100))
     for row in document["methods"]:
         assert 0.0 < row["var"] < 0.2
         assert row["es"] is None or row["es"] >= row["var"]
@@ -178,7 +179,8 @@ def test_command_takes_a_recording_whose_instruments_make_up_others(tmp_path: Pa
     sheet.rows += [(date, "PEG", 1.0) for date in dict.fromkeys(date for date, _, _ in sheet.rows)]
     sheet.rows.sort(key=lambda row: (row[0], row[1]))
     console, path = Console(file=io.StringIO(), width=120), tmp_path / "risk.json"
-    show_risk(str(sheet.write(tmp_path / "panel.csv")), 0.95, 2, path, console)
+    words = ["risk", f"--data={sheet.write(tmp_path / 'panel.csv')}", "--level=0.95", "--steps=2", f"--json={path}"]
+    run_risk(build_parser().parse_args(words), console)
     found = {row["method"]: row["var"] for row in json.loads(path.read_text(encoding="utf-8"))["methods"]}
-    assert list(found) == list(risk_methods(PATHS))
+    assert list(found) == list(risk_methods(100))
     assert found[SOBOL] == pytest.approx(found[FRESH], rel=0.2)

@@ -37,7 +37,7 @@ def spawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mock:
     monkeypatch.setattr("core.commands.hosts.start._wait_until_up", Mock(return_value=""))
     monkeypatch.setattr("tui.cli.monitor._attend", Mock())
     monkeypatch.setattr("core.commands.swarm.starting.damage_of", Mock(return_value=""))  # The stub has no market.
-    monkeypatch.setattr("core.commands.launch.run.follow_run", AsyncMock(return_value=True))
+    monkeypatch.setattr("core.commands.swarm.run.follow_run", AsyncMock(return_value=True))
     spawn = Mock(return_value=Mock(pid=1))
     monkeypatch.setattr(start, "_spawn_supervisor", spawn)
     return spawn

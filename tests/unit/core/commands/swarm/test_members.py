@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-import core.observe.client.client
+import core.commands.swarm.members
 from core.commands.swarm.members import remove_node
 from core.model.records import Fault
 from core.session.settings import load_settings, write_settings
@@ -38,8 +38,8 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
     async def epoch(_: object) -> Epoch:
         return first_epoch(Mode.RAFT, 0, Membership(tuple(Member(k, bytes(32), voter=True) for k in range(4))))
 
-    monkeypatch.setattr(core.observe.client.client, "attached", attached)
-    monkeypatch.setattr(core.observe.client.client, "running_epoch", epoch)
+    monkeypatch.setattr(core.commands.swarm.members, "attached", attached)
+    monkeypatch.setattr(core.commands.swarm.members, "running_epoch", epoch)
     return session
 
 

@@ -180,7 +180,7 @@ def test_watch_begins_with_the_next_cycles_and_has_a_line_for_each_window(
     wall = noise(FIRST + 3 * WINDOW_CYCLES, seed=2)
     wall[FIRST + WINDOW_CYCLES :] *= 1.5
     swarm = Swarm(past, cycles_of(wall, first=len(past) + 1, started_ns=time.time_ns() + 10**12))
-    monkeypatch.setattr("core.observe.client.client.SwarmClient", lambda *_, **__: swarm)
+    monkeypatch.setattr("core.commands.swarm.watch.SwarmClient", lambda *_, **__: swarm)
     session = session_that_runs(tmp_path, monkeypatch)
     said = io.StringIO()
 
@@ -200,7 +200,7 @@ def test_watch_begins_with_the_next_cycles_and_has_a_line_for_each_window(
 def test_watch_says_so_where_the_swarm_does_not_run_or_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("core.commands.swarm.watch.POLL_S", 0.0)
     swarm = Swarm([], [])
-    monkeypatch.setattr("core.observe.client.client.SwarmClient", lambda *_, **__: swarm)
+    monkeypatch.setattr("core.commands.swarm.watch.SwarmClient", lambda *_, **__: swarm)
     session = session_that_runs(tmp_path / "session", monkeypatch, looks=3)
     console = Console(file=io.StringIO(), width=200)
     with pytest.raises(

@@ -14,6 +14,7 @@ from core.session.process import gpu
 from core.session.process.gpu import GpuError, gpu_errors
 from core.session.settings import Settings
 from net.extras import install_command
+from tui.cli.commands import build_parser
 
 
 @pytest.fixture
@@ -46,7 +47,8 @@ def test_the_doctor_fails_without_a_card_only_if_gpu_is_set(no_driver):
 def run_risk(file, *, gpu):
     """Return the printed text and the JSON document of a short backtest."""
     output = io.StringIO()
-    risk.show_risk("us-stocks", 0.99, 2, file, Console(file=output, width=120), paths=500, gpu=gpu)
+    words = ["risk", "--steps=2", "--paths=500", f"--json={file}", *(["--gpu"] if gpu else [])]
+    risk.run_risk(build_parser().parse_args(words), Console(file=output, width=120))
     return output.getvalue(), json.loads(file.read_bytes())
 
 
@@ -55,7 +57,7 @@ def run_risk(file, *, gpu):
 def test_a_small_risk_leaves_the_card_closed_and_reports_why(monkeypatch, tmp_path, has_card, reason):
     monkeypatch.setattr(risk, "GPU_DRAWS_MIN", 4_000_000)
     monkeypatch.setattr(gpu, "_has_driver", lambda: has_card)
-    monkeypatch.setattr(gpu, "open_gpu", lambda: pytest.fail("the card was opened"))
+    monkeypatch.setattr(risk, "open_gpu", lambda: pytest.fail("the card was opened"))
     text, document = run_risk(tmp_path / "gpu.json", gpu=True)
     assert text.count("runs on the CPU") == 1
     assert reason in text
@@ -67,8 +69,8 @@ def test_a_small_risk_leaves_the_card_closed_and_reports_why(monkeypatch, tmp_pa
 def test_risk_reports_that_its_figures_are_from_the_gpu(monkeypatch, tmp_path):
     monkeypatch.setattr(risk, "GPU_DRAWS_MIN", 1)
     monkeypatch.setattr(gpu, "_has_driver", lambda: True)
-    monkeypatch.setattr(gpu, "open_gpu", lambda: "a card")
-    monkeypatch.setattr(risk_methods, "gpu_forecasts", lambda *_, steps, **__: [(0.25, 0.5)] * (steps + 1))
+    monkeypatch.setattr(risk, "open_gpu", lambda: "a card")
+    monkeypatch.setattr(risk, "gpu_forecasts", lambda *_, steps, **__: [(0.25, 0.5)] * (steps + 1))
     text, document = run_risk(tmp_path / "gpu.json", gpu=True)
     assert "ran on the GPU, a card" in text
     assert document["monte_carlo"]["device"] == "gpu"
