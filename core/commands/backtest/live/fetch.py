@@ -25,6 +25,7 @@ from core.model.text.formats import TimeForm, format_time
 from core.session.settings import ConfigError, Settings
 from core.strategy.api import Strategy
 from core.strategy.fits.schedule import bar_length_ns, fit_terms
+from core.strategy.load import history_of
 
 Result = TypeVar("Result")
 
@@ -100,7 +101,10 @@ class LiveFetch:
         try:
             _run(download.bars(history.span))
         except SourceError as error:
-            raise SourceError(f"the download failed: {error}; run the command again to continue it") from error
+            raise SourceError(
+                f"the download failed: {error}; run the command again to continue it, or choose a later --from if the"
+                " exchange refuses bars so old"
+            ) from error
         return LiveTerms(listings, history)
 
     def _offline(self, cache: BarCache, warm_up_bars: int, error: SourceError) -> LiveTerms:
@@ -180,7 +184,8 @@ class _Watcher:
 
 def _warm_up_bars(classes: Sequence[type[Strategy]]) -> int:
     """Return the number of past bars that a live start fetches, including those for the first fits."""
-    return max([HISTORY_ROWS, *(terms.bars + terms.every for terms in filter(None, map(fit_terms, classes)))])
+    fit_bars = [terms.bars + terms.every for terms in filter(None, map(fit_terms, classes))]
+    return max([HISTORY_ROWS, *map(history_of, classes), *fit_bars])
 
 
 def _cached_listings(cache: BarCache, symbols: Sequence[str]) -> tuple[Listing, ...]:

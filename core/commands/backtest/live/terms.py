@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from pathlib import Path
@@ -11,27 +10,31 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.commands.backtest.period import BARS_MIN
 from core.exchanges.local.settings import FeeSchedule
+from core.market.choices import Choices, parse_choices
 from core.market.events import MarketData
+from core.market.files.calendars import named
+from core.market.files.recording import Recording
 from core.market.live.history.cache import open_cache
 from core.market.live.history.paging import Span
-from core.market.live.history.panel import file_panel, history_panel
-from core.market.live.live_market import LiveMarket, parse_market
+from core.market.live.history.panel import downloaded_panel, in_units, with_every_step, with_live_layout
+from core.market.live.live_market import parse_market, parse_step
 from core.market.live.opening import traded_units
 from core.market.live.source import Listing
-from core.model.market.spec import PLACES_MOST, Instruments, MarketSpec
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import PLACES_MOST, MarketSpec
 from core.model.market.symbols import bare_symbol
 from core.model.orders.rules import InstrumentRules, OrderGrid, grid_of
 from core.session.settings import ConfigError, Settings
+from core.strategy.fits.schedule import bar_length_ns
 
-_CLOSE: Final = 4
-"""The column of the close in a cached bar, which begins with its time."""
 _ROUNDING_SHARE_MAX: Final = 1e-4
 
 
 @dataclass(frozen=True, slots=True)
 class CachedHistory:
-    """The cached bars of a backtest. It names them only, so that it is cheap to send to a grid's workers."""
+    """The cached bars of a backtest."""
 
     file: Path
     span: Span
@@ -64,49 +67,58 @@ class LiveTerms:
         return tuple(grid_of(_rules(replace(listings[name], tick_size=tick)), spec, at) for at, (name, tick) in each)
 
     def market_data(self, settings: Settings, recorded: MarketData | None) -> MarketData:
-        """Return the market's symbols of `recorded`, or the cached bars. Raises ConfigError and MarketDataError."""
+        """Return the market's symbols of `recorded`, or the cached bars. Raises ConfigError."""
+        if recorded is not None and not self.listings:
+            return recorded
         try:
-            return self._cached_bars(settings) if recorded is None else self._recorded_bars(settings, recorded)
+            if recorded is not None:
+                return self._as_live(settings, recorded)
+            assert self.history is not None
+            data = self._as_live(settings, self._downloaded(settings, self.history))
+            return with_live_layout(data, self.history.start_ms * 1_000_000)
+        except MarketDataError as error:
+            raise ConfigError(str(error)) from error
         except ValueError as error:
             raise ConfigError(f"{settings.market}: {error}") from None
 
-    def _recorded_bars(self, settings: Settings, recorded: MarketData) -> MarketData:
-        if not self.listings:
-            return recorded
+    def _downloaded(self, settings: Settings, history: CachedHistory) -> MarketData:
+        with open_cache(history.file, settings.step) as cache:
+            series = {each.symbol: cache.bars(each.symbol, history.span) for each in self.listings}
+        if empty := [symbol for symbol, bars in series.items() if not len(bars)]:
+            raise ValueError(
+                f"the exchange has no {settings.step} bars of {named(empty)} in this period; choose another with"
+                " --from and --until"
+            )
+        exchange = parse_market(settings.market).exchange
+        recording = Recording(exchange, settings.market, wanted=replace(settings.wanted_units, steps_min=BARS_MIN))
+        return downloaded_panel(series, _step_ns(settings), recording, _choices(settings))
+
+    def _as_live(self, settings: Settings, recorded: MarketData) -> MarketData:
         names = [bare_symbol(symbol) for symbol in recorded.spec.symbols]
         instruments = [names.index(bare_symbol(each.symbol)) for each in self.listings]
         closes = recorded.closes(0, len(recorded.ts_ns))[instruments]
-        return file_panel(recorded, instruments, self._units(settings, closes))
-
-    def _cached_bars(self, settings: Settings) -> MarketData:
-        history = self.history
-        assert history is not None
-        with open_cache(history.file, settings.step) as cache:
-            series = [cache.bars(each.symbol, history.span) for each in self.listings]
-        market = LiveMarket(
-            exchange=parse_market(settings.market).exchange,
-            address=settings.price_address,
-            step=settings.step,
-            start_ms=history.start_ms,
-            traded=self._units(settings, [bars[:, _CLOSE] for bars in series]),
-            quote=self.listings[0].quote,
-            maker_ppm=self.fees.maker_ppm,
-            taker_ppm=self.fees.taker_ppm,
-            notional_min=max(each.notional_min for each in self.listings),
-        )
-        return history_panel(market, self.listings, series)
-
-    def _units(self, settings: Settings, closes: Iterable[NDArray[np.float64]]) -> Instruments:
         listings = [
             # A symbol that is halted today still has a history.
             replace(listing, obstacle="", tick_size=_fitting_tick(listing.tick_size, prices))
             for listing, prices in zip(self.listings, closes, strict=True)
         ]
-        return traded_units(listings, settings.wanted_units)
+        data = in_units(recorded, instruments, traded_units(listings, settings.wanted_units))
+        step_ns = _step_ns(settings)
+        has_live_steps = self.history is not None or bar_length_ns(data) == step_ns
+        return with_every_step(data, step_ns) if has_live_steps and _choices(settings).gaps == "absent" else data
 
 
 NO_TERMS: Final = LiveTerms(())
 """Leaves a recording as it is, with the default fees and no order rules."""
+
+
+def _step_ns(settings: Settings) -> int:
+    return parse_step(settings.step) * 1_000_000
+
+
+def _choices(settings: Settings) -> Choices:
+    choices = parse_choices(settings.data_reading)
+    return choices if choices.exact else parse_choices(f"gaps=absent,{settings.data_reading}")
 
 
 def _fitting_tick(tick_size: float, closes: NDArray[np.float64]) -> float:

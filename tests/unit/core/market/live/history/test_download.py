@@ -9,11 +9,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from core.market.choices import Choices, Wanted
 from core.market.events import INACTIVE, NO_BAR, MarketData
+from core.market.files.recording import Recording
 from core.market.live.history import download
-from core.market.live.history.cache import open_cache
+from core.market.live.history.cache import cache_file, open_cache
 from core.market.live.history.paging import Span
-from core.market.live.history.panel import history_panel
+from core.market.live.history.panel import downloaded_panel, in_units, with_every_step
 from core.market.live.source import Listing, RegionError, SourceError
 from core.model.market.errors import MarketDataError
 from tests.support.market.past_bars import PAGINGS, TRADED, PastBars
@@ -58,7 +60,7 @@ class Downloads:
         with open_cache(self.file, market.step) as cache:
             fetching = download.Download("binance", "", market.step, cache, self.watcher)
             asyncio.run(fetch())
-            return history_panel(market, LISTINGS, [cache.bars(symbol, span) for symbol in TRADED.symbols])
+            return panel([cache.bars(symbol, span) for symbol in TRADED.symbols], market.step_ms)
 
 
 @pytest.fixture
@@ -66,6 +68,14 @@ def downloads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Downloads:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
     monkeypatch.setattr(download, "RETRIES_S", (0.0, 0.0))
     return Downloads(tmp_path / "cache.sqlite", monkeypatch)
+
+
+def panel(series: list[np.ndarray], step_ms: int) -> MarketData:
+    recording = Recording("test", "test", wanted=Wanted(steps_min=2))
+    data = downloaded_panel(
+        dict(zip(TRADED.symbols, series, strict=True)), step_ms * 10**6, recording, Choices(gaps="absent")
+    )
+    return with_every_step(in_units(data, (0, 1), TRADED), step_ms * 10**6)
 
 
 def table_of(data: MarketData) -> np.ndarray:
@@ -83,7 +93,7 @@ def test_every_listed_bar_arrives_and_a_gap_longer_than_a_page_is_reported(downl
     assert len(data.ts_ns) - rows in (0, 1)
     assert np.array_equal(table_of(data)[-rows:], exchange.expected(-5 - rows, -5))
     assert (data.causes == NO_BAR).sum(axis=0).tolist() == [0, 300]
-    assert "lacks bars, at which no order fills: 300 of BBB" in data.remarks[0]
+    assert data.remarks[0].endswith("BBB 300")
 
 
 def test_a_young_symbol_is_not_traded_before_its_first_bar_and_the_running_bar_is_not_cached(
@@ -94,7 +104,7 @@ def test_a_young_symbol_is_not_traded_before_its_first_bar_and_the_running_bar_i
     data = downloads.get(exchange, -100, 5)
     assert data.ts_ns[[0, -1]].tolist() == [exchange.market.closing_ms(step) * 10**6 for step in (-50, -1)]
     assert (data.causes == INACTIVE).sum(axis=0).tolist() == [0, 30]
-    assert data.remarks[0].startswith("the exchange has no bars of BBB before ")
+    assert data.remarks[0].startswith("listed late")
 
 
 def test_a_failed_download_continues_with_the_missing_symbol(downloads: Downloads) -> None:
@@ -142,9 +152,29 @@ def test_irregular_bars_are_left_out_and_counted() -> None:
     regular = np.array([(market.opening_ms(step), 1, 1, 1, 1, 1) for step in range(-5, 0)], np.float64)
     shifted = regular.copy()
     shifted[2, 0] += 20_799
-    data = history_panel(market, LISTINGS, [regular, shifted])
+    data = panel([regular, shifted], market.step_ms)
     assert data.causes[:, 1].tolist() == [0, 0, NO_BAR, 0, 0]
-    assert data.remarks[-1].endswith("regular times are left out: 1")
+    assert data.remarks[-1].endswith("whose bars are left out: 1")
+
+
+def test_a_step_at_which_nothing_traded_is_kept_as_on_a_live_market(downloads: Downloads) -> None:
+    exchange = PastBars(step="1d")
+    exchange.is_listed = lambda instrument, step: step not in (-7, -6)
+    data = downloads.get(exchange, -10, 0)
+    assert np.array_equal(table_of(data), exchange.expected(-10, 0))
+    assert (data.causes == NO_BAR).sum(axis=0).tolist() == [2, 2]
+    assert data.remarks == ("steps without any bar, which count as on a live market, but fill no order: 2",)
+
+
+def test_the_download_of_delisted_symbols_ends(downloads: Downloads) -> None:
+    exchange = PastBars(step="1h")
+    exchange.is_listed = lambda instrument, step: step < -720
+    assert len(downloads.get(exchange, -1_000, 0).ts_ns) == 280
+    assert exchange.requests == 2 + 2
+
+
+def test_the_rounded_cache_of_release_1_0_is_not_read(downloads: Downloads) -> None:
+    assert cache_file("binance", "") != downloads.file.parent / "history" / "binance.sqlite"
 
 
 def test_a_damaged_cache_is_named_with_the_remedy(downloads: Downloads) -> None:
