@@ -99,11 +99,14 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         rows, said = steps_to_play(recording.source, steps, symbols, row_of_time, instrument, choices, steps_min)
     close = closes_at(rows, len(symbols), row_of_time, instrument, ticks)
     rest = None
+    volumes = None
     played, row = rows_of_steps(rows, row_of_time)
     said += adjustments
     if BARS[0] in table.columns:
         bars = Table(table.file, {name: table[name][played] for name in BARS})
         rest = _rest_of_bars(bars, units, row, instrument[played], close, widens_to_opens=not choices.as_version_7)
+        volumes = np.zeros(close.shape)
+        volumes[row, instrument[played]] = np.nan_to_num(bars["volume"], posinf=0.0)
         if unusable := len(row) - np.count_nonzero(rest[:, :, 0]):
             said += (f"bars reduced to their close, because open, high or low is missing or impossible: {unusable}",)
     elif any(each.bars for each in files):
@@ -113,7 +116,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         rest[lacking, :3] = close[lacking, None]
     ts_ns, events = (
         steps[rows].astype(np.int64),
-        PanelEvents(close, rest, lacks_opens=rest is not None and not has_opens),
+        PanelEvents(close, rest, lacks_opens=rest is not None and not has_opens, volumes=volumes),
     )
     label, text = step_of(ts_ns)
     causes = None

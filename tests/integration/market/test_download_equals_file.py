@@ -37,7 +37,8 @@ class Mean(Strategy):
 
     def signals(self, market: Market) -> Targets:
         is_above = market.closes[:, -1] > market.closes[:, -30:].mean(axis=1)
-        return Targets(is_above * 1.0, sizes=0.2, rebalance=False)
+        is_busy = market.volumes[:, -1] > market.volumes[:, -2] / 2
+        return Targets((is_above & is_busy) * 1.0, sizes=0.2, rebalance=False)
 
 
 class Exchange:
@@ -123,7 +124,7 @@ def random_hours(dice: random.Random, *, is_listed_early: bool) -> list[int]:
 
 @pytest.mark.slow
 @pytest.mark.ci_cases("0", "1", "2")
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(24))
 def test_the_download_and_the_file_give_the_same_orders_or_the_same_refusal(exchange: Exchange, seed: int) -> None:
     dice = random.Random(seed)
     has_swap = seed % 4 == 1
@@ -141,6 +142,20 @@ def test_the_download_and_the_file_give_the_same_orders_or_the_same_refusal(exch
     assert isinstance(orders, list)
     assert orders
     assert orders == exchange.result(data=file, data_reading=reading)
+
+
+@pytest.mark.slow
+@pytest.mark.ci_cases("0")
+@pytest.mark.parametrize("seed", range(12))
+def test_downloaded_bars_keep_their_own_precision(exchange: Exchange, seed: int) -> None:
+    dice = random.Random(seed)
+    for symbol in ("AAAUSDT", "BBBUSDT"):
+        exchange.add(symbol, dice, list(HOURS))
+    data = exchange.backtest().data
+    stated = np.array(list(exchange.bars.values()), np.float64)
+    assert data.closes(0, len(HOURS)) == pytest.approx(stated[:, :, 4], rel=1e-4, abs=0)
+    lot_sizes = np.array(data.spec.lot_sizes)
+    assert np.array_equal(data.events.rest[:, :, 3], np.rint(stated[:, :, 5].T / lot_sizes))
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Reads downloaded bars as a file's, and gives either the steps and the units that a live session would have."""
+"""Reads downloaded bars as a file's, and gives both the steps and the units of a live session."""
 
 from __future__ import annotations
 
@@ -69,8 +69,12 @@ def in_units(data: MarketData, instruments: Sequence[int], traded: Instruments) 
         counts = np.outer(events.close[:, at], (1, 1, 1, 1, 0))
         if events.rest is not None:
             counts[:, _REST] = events.rest[:, at]
-        counts = np.rint(counts * _units(spec.traded, at) / _units(traded, new))
+        bars = counts * _units(spec.traded, at)
+        if events.volumes is not None:
+            bars[:, 4] = events.volumes[:, at]
+        counts = np.rint(bars / _units(traded, new))
         table[:, new] = np.clip(counts, (1, 1, 1, 1, 0), _COUNT_MAX)  # A price never rounds to 0.
+    rest = None if events.rest is None else table[:, :, _REST]
     causes = None if data.causes is None else data.causes.take(instruments, axis=1)
     return replace(
         data,
@@ -83,7 +87,7 @@ def in_units(data: MarketData, instruments: Sequence[int], traded: Instruments) 
             lot_sizes=traded.lot_sizes,
             order_lots=traded.order_lots,
         ),
-        events=PanelEvents(close=table[:, :, 3].copy(), rest=None if events.rest is None else table[:, :, _REST]),
+        events=PanelEvents(table[:, :, 3].copy(), rest, events.lacks_opens),
         columns={},
         causes=causes if causes is not None and causes.any() else None,
     )
@@ -126,7 +130,7 @@ def with_every_step(data: MarketData, step_ns: int) -> MarketData:
         spec=replace(spec, steps_total=steps),
         layout=layout_of(steps, steps_min=0),
         ts_ns=ts_ns,
-        events=PanelEvents(close, rest),
+        events=PanelEvents(close, rest, events.lacks_opens),
         causes=causes if causes.any() else None,
         remarks=(*data.remarks, *(f"{text}: {count:,}" for text, count in counted.items() if count)),
     )
