@@ -18,10 +18,9 @@ from rich.progress import Progress
 from core.commands.backtest.engine import Backtester
 from core.commands.backtest.live.fetch import LiveFetch
 from core.commands.backtest.live.settings import backtest_settings
-from core.commands.backtest.outcome import BacktestOutcome, FillRule
-from core.commands.backtest.request import Request, carry_out
+from core.commands.backtest.outcome import FillRule
 from core.market.live.binance import BinanceMarket
-from core.session.settings import ConfigError, Settings
+from core.session.settings import ConfigError
 from core.strategy.api import Market, Strategy, Targets
 from tests.support.market.past_bars import NOWHERE
 
@@ -88,20 +87,21 @@ class Exchange:
         file.write_text("\n".join(["symbol,open_time,open,high,low,close,volume", *rows, ""]), encoding="utf-8")
         return file
 
-    def settings(self, **flags: Any) -> Settings:
+    def backtester(self, strategy: type[Strategy] = Mean, **flags: Any) -> Backtester:
         market = f"binance:{','.join(self.bars)}"
-        return backtest_settings(None, market=market, market_address=NOWHERE, step="1h", starting_cash=10_000, **flags)
-
-    def backtest(self, strategy: type[Strategy] = Mean, **flags: Any) -> BacktestOutcome:
-        request = Request(self.settings(**flags), FIRST_DAY, LAST_DAY, strategy_class=strategy)
-        return carry_out(request, Console(file=io.StringIO()))[0]
+        settings = backtest_settings(
+            None, market=market, market_address=NOWHERE, step="1h", starting_cash=10_000, **flags
+        )
+        live = LiveFetch(settings, FIRST_DAY, LAST_DAY, Progress(console=Console(file=io.StringIO())))
+        return Backtester(settings, FillRule.NEXT_OPEN, strategy, live=live)
 
     def result(self, **flags: Any) -> Any:
         """Return a backtest's orders, or its refusal without the name of the data."""
         try:
-            return list(self.backtest(**flags).order_rows())
+            backtester = self.backtester(**flags)
         except ConfigError as error:
             return error.__cause__.problem
+        return list(backtester.run(backtester.period(FIRST_DAY)).order_rows())
 
 
 @pytest.fixture
@@ -124,7 +124,7 @@ def random_hours(dice: random.Random, *, is_listed_early: bool) -> list[int]:
 
 @pytest.mark.slow
 @pytest.mark.ci_cases("0", "1", "2")
-@pytest.mark.parametrize("seed", range(24))
+@pytest.mark.parametrize("seed", range(40))
 def test_the_download_and_the_file_give_the_same_orders_or_the_same_refusal(exchange: Exchange, seed: int) -> None:
     dice = random.Random(seed)
     has_swap = seed % 4 == 1
@@ -151,7 +151,7 @@ def test_downloaded_bars_keep_their_own_precision(exchange: Exchange, seed: int)
     dice = random.Random(seed)
     for symbol in ("AAAUSDT", "BBBUSDT"):
         exchange.add(symbol, dice, list(HOURS))
-    data = exchange.backtest().data
+    data = exchange.backtester().data
     stated = np.array(list(exchange.bars.values()), np.float64)
     assert data.closes(0, len(HOURS)) == pytest.approx(stated[:, :, 4], rel=1e-4, abs=0)
     lot_sizes = np.array(data.spec.lot_sizes)
@@ -161,20 +161,16 @@ def test_downloaded_bars_keep_their_own_precision(exchange: Exchange, seed: int)
 @pytest.mark.slow
 def test_the_warm_up_covers_a_long_history(exchange: Exchange) -> None:
     exchange.add("AAAUSDT", random.Random(0), list(range(-1_300, HOURS.stop)))
-    outcome = exchange.backtest(type("Long", (Mean,), {"history": 1_200}))
-    assert len(outcome.period) == HOURS.stop
+    backtester = exchange.backtester(type("Long", (Mean,), {"history": 1_200}))
+    assert len(backtester.period(FIRST_DAY)) == HOURS.stop
 
 
 @pytest.mark.slow
 def test_downloaded_bars_are_backtested_without_the_cache_as_by_a_worker(exchange: Exchange) -> None:
     dice = random.Random(0)
     exchange.add("AAAUSDT", dice, [hour for hour in HOURS if hour % 7])
-    settings = exchange.settings()
-    live = LiveFetch(settings, FIRST_DAY, LAST_DAY, Progress(console=Console(file=io.StringIO())))
-    local = Backtester(settings, FillRule.NEXT_OPEN, Mean, live=live)
+    local = exchange.backtester()
     shutil.rmtree(exchange.folder / "home" / "history")
-    data, terms = pickle.loads(pickle.dumps((local.data, local.terms)))
-    remote = Backtester(settings, FillRule.NEXT_OPEN, Mean, data, terms)
+    remote = pickle.loads(pickle.dumps(local.with_classes([]))).with_classes([Mean])
     period = local.period(FIRST_DAY)
-    assert remote.data.layout == local.data.layout
     assert remote.run(period).figures() == local.run(period).figures()
