@@ -42,6 +42,7 @@ SCALE = MarketScale.of(["BTCUSDT"], "0.01", "0.00001", "USDT")
 PAGE = REPOSITORY / "tests/support/gateway/ccxt_forms/README.md"
 KEYS = Credentials("key", "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0", "passphrase")
 ORDER_ID = "7001"
+ACCOUNT_OPTIONS = {"uta": False, "unifiedAccount": False, "enableUnifiedAccount": True, "enableUnifiedMargin": False}
 _MARKETS: dict[str, tuple[list[Row], Row]] = {}
 """The result of `read_markets` by exchange, kept because a ccxt object is slow to create."""
 
@@ -80,7 +81,7 @@ class Offline:
         self.now_ms: Callable[[], int] = lambda: MS + 901 + len(self.fills)
         """Returns the time of the next fill."""
         self._counter_empty_s = 0.0
-        """The monotonic time at which the API key's counter will have fallen to 0."""
+        """The Unix time at which the API key's counter will have fallen to 0."""
         self.streams: list[Any] = []
         """ccxt's WebSocket clients."""
 
@@ -142,7 +143,7 @@ class Offline:
 
     def _count(self, path: str) -> None:
         """Fail the test if a request exceeds the counter of Kraken's lowest tier: 15, falling by 0.33 per second."""
-        now_s = time.monotonic()
+        now_s = time.time()
         self._counter_empty_s = max(self._counter_empty_s, now_s) + self.form.counted(path) / 0.33
         if (self._counter_empty_s - now_s) * 0.33 > 15:
             raise SystemExit(f"{path} exceeds the rate limit")  # the connector would catch an Exception
@@ -200,6 +201,9 @@ class Offline:
             holdings=[Holding(asset, total, self._locked(asset)) for asset, total in self.totals.items()],
         )
         return form.respond(path, found)
+
+    def free(self, asset: str) -> Decimal:
+        return self.totals[asset] - self._locked(asset)
 
     def _locked(self, asset: str) -> Decimal:
         resting = [order for order in self.orders if order.is_open]
@@ -272,8 +276,7 @@ def offline(name: str, order: OrderRequest, **options: Any) -> Iterator[tuple[Of
         exchange = new_exchange(venue, lambda: KEYS, settings)
         native = stand_in.form.market_id()
         market = _market(exchange, native)
-        known = {"uta": False, "unifiedAccount": False, "enableUnifiedAccount": True, "enableUnifiedMargin": False}
-        return [market], exchange.options | known | {"marketsByAltname": {native: market}}
+        return [market], exchange.options | ACCOUNT_OPTIONS | {"marketsByAltname": {native: market}}
 
     def connect(client: Any, *args: object) -> Any:
         if not client.connected.done():

@@ -77,6 +77,8 @@ class Bitvavo(Form):
                 return found.order
             case "/v2/ordersOpen":
                 return found.open
+            case "/v2/orders":
+                return found.open + found.ended
             case "/v2/trades":
                 return found.trades
             case "/v2/balance":
