@@ -76,7 +76,7 @@ def resting(exchange: Offline) -> list[str]:
     return sorted(order.base for order in exchange.orders if order.is_open)
 
 
-@pytest.mark.events_max(110_000, "the quiet pair's bar closes only by the clock")
+@pytest.mark.events_max(90_000, "the throttle of ccxt polls every millisecond")
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.ci_cases("kraken")
 def test_a_fully_invested_rotation_with_a_quiet_pair_holds_what_its_backtest_holds(tmp_path: Path, name: str) -> None:
@@ -87,16 +87,12 @@ def test_a_fully_invested_rotation_with_a_quiet_pair_holds_what_its_backtest_hol
     async def trade() -> None:
         async with ccxt_account(name, bases, tmp_path, strategy=strategy) as (account, exchange, alerts):
             swarm = await account.start()
-            print(">> start", time.time() % 600, alerts)  # DEBUG
-            await account.trade_bars(swarm)  # The nodes may still be requesting their history at this close.
-            await asyncio.sleep(sized(5, full=30))
-            print(">> warm", time.time() % 600, alerts, [(f.order.base, f.order.side, f.ms % 600000) for f in exchange.fills], swarm.events()[8:])  # DEBUG
+            await asyncio.sleep(2)  # A leap would break the streams that are still starting.
             for _ in range(sized(2, full=3)):
                 swarm.skip_to_close(before_s=3)
-                await asyncio.sleep(sized(10, full=59))
+                await asyncio.sleep(sized(8, full=58) + -time.time() % 60)
                 held = {base: float(exchange.totals[base]) for base in bases}
                 holdings[int(time.time() // 60)] = held
-                print(">>", time.time() % 600, held, [(f.order.base, f.order.side, f.ms % 60000) for f in exchange.fills if f.ms > time.time()*1e3 - 58000], alerts)  # DEBUG
                 protected = [base for base in bases if held[base] > 1] if WAYS[name].stops else []
                 assert resting(exchange) == protected, swarm.events()
             assert alerts == [], swarm.events()
@@ -106,7 +102,7 @@ def test_a_fully_invested_rotation_with_a_quiet_pair_holds_what_its_backtest_hol
     assert list(holdings.values()) == [pytest.approx(each, rel=0.02, abs=0.001) for each in expected]
 
 
-@pytest.mark.events_max(80_000, "the swarm starts twice")
+@pytest.mark.events_max(60_000, "the swarm starts twice")
 @pytest.mark.parametrize("how", ["resumed", "taken over"])
 @pytest.mark.parametrize("name", ["kraken", "bitvavo"])
 @pytest.mark.ci_cases("kraken-resumed")
@@ -135,7 +131,10 @@ def test_a_stop_sells_while_the_swarm_is_down_and_the_next_start_books_it_once(
             await account.stop(swarm)
             books = read_books(swarm.session)
             assert books.cash == exchange.totals["USDT"]
-            assert {name: each.amount for name, each in books.positions().items()} == {"ADAUSDT": 0, "BTCUSDT": spared.quantity}
+            assert {name: each.amount for name, each in books.positions().items()} == {
+                "ADAUSDT": 0,
+                "BTCUSDT": spared.quantity,
+            }
             assert not [each for each in swarm.events() if "transfer" in each or "foreign" in each]
 
     asyncio.run(trade())
@@ -150,8 +149,6 @@ def test_a_session_whose_stops_were_watched_at_kraken_places_them_when_it_is_res
         async with ccxt_account("kraken", bases, tmp_path, strategy=strategy) as (account, exchange, alerts):
             with mock.patch.dict(WAYS, kraken=replace(WAYS["kraken"], stops=None)):  # as in release 1.0
                 swarm = await account.start()
-                await account.trade_bars(swarm)
-                await asyncio.sleep(5)
                 await account.trade_bars(swarm)
                 await account.stop(swarm)
             assert (len(exchange.fills), resting(exchange)) == (2, [])

@@ -61,6 +61,8 @@ def _book() -> dict[str, Any]:
 
 
 def _serve_market(kind: type, exchange: Offline, bases: Sequence[str], patch: pytest.MonkeyPatch) -> None:
+    subscribed: set[tuple[Any, str]] = set()
+
     async def load_markets(client: Any, *arguments: object) -> Any:
         if not client.markets:
             fees = {"maker": float(FEE), "taker": float(FEE)}
@@ -80,15 +82,21 @@ def _serve_market(kind: type, exchange: Offline, bases: Sequence[str], patch: py
     async def fetch_trading_fee(client: Any, symbol: str) -> dict[str, str]:
         return {"maker": FEE, "taker": FEE}
 
+    def bars_since(symbol: str, since_ms: int) -> list[list[float]]:
+        quiet_ms = QUIET_MS if symbol.startswith(bases[0]) else 0
+        return list(map(_bar, range(-(-since_ms // MINUTE_MS), (_now_ms() - quiet_ms) // MINUTE_MS + 1)))
+
     async def fetch_ohlcv(client: Any, symbol: str, step: str, since_ms: int, limit: int) -> list[list[float]]:
         await client.throttler(1)
-        quiet_ms = QUIET_MS if symbol.startswith(bases[0]) else 0
-        return list(map(_bar, range(-(-since_ms // MINUTE_MS), (_now_ms() - quiet_ms) // MINUTE_MS + 1)))[:limit]
+        return bars_since(symbol, since_ms)[:limit]
 
     async def next_second() -> None:
         await asyncio.sleep(1.02 - time.time() % 1)
 
     async def watch_ohlcv(client: Any, symbol: str, step: str) -> list[list[float]]:
+        if client.id == "kraken" and (client, symbol) not in subscribed:  # It begins with its recent bars.
+            subscribed.add((client, symbol))
+            return bars_since(symbol, _now_ms() - 10 * MINUTE_MS)
         await next_second()
         while symbol.startswith(bases[0]) and _now_ms() % MINUTE_MS < QUIET_MS:
             await next_second()

@@ -20,7 +20,7 @@ from core.exchanges.local.process import Venue
 def without_deadlines(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Return the settings with which a swarm of this test meets the local exchange as a venue without deadlines."""
     pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
-    monkeypatch.setitem(WAYS, "binance", Ways(sandbox=True, allows_bursts=True))
+    monkeypatch.setitem(WAYS, "binance", Ways(sandbox=True))
     return {"gateway_protocol": "ccxt"}
 
 

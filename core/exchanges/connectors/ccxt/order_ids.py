@@ -60,15 +60,13 @@ class Ways:
     """None unless a stop order needs only `stopLossPrice`, and is found and cancelled like any other order. ccxt's
     `features` are no guide: for mexc, it turns an order with a trigger into a plain market order. The value names the
     order type in the exchange's own words, so that a trigger that ccxt drops causes a refusal, and no sale."""
-    allows_bursts: bool = False
-    """Whether the exchange counts requests per minute, so that a query need not wait after a costly one."""
     key_burst_s: int = 0
     """The cost, in seconds of ccxt's throttle, of the signed queries that one API key may make at once. If it is 0,
     they count against the limit of the host's address instead."""
 
 
 WAYS: Final[dict[str, Ways]] = {
-    "binance": Ways(sandbox=True, enforces_deadlines=True, fee_asset="BNB", stops={}, allows_bursts=True),
+    "binance": Ways(sandbox=True, enforces_deadlines=True, fee_asset="BNB", stops={}),
     "bitget": Ways(sandbox=True, fee_asset="BGB"),
     "bitvavo": Ways("uuid", each_symbol=True, options={"operatorId": 1}, stops={"orderType": "stopLoss"}),
     "bybit": Ways(
