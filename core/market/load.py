@@ -6,6 +6,7 @@ import hashlib
 import re
 import sys
 import tempfile
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -24,7 +25,7 @@ from core.market.files.prices import Prices
 from core.market.files.reader import SPAN_REMEDY, is_exact_panel, read_prices
 from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recording import Recording
-from core.market.files.sheet import FEATHER, open_sheet, stem
+from core.market.files.sheet import FEATHER, Sheet, open_sheet, stem
 from core.market.files.summary import paragraph, remarks
 from core.market.files.table import FORMATS, column_names
 from core.market.files.ticks import load_ticks, ticks_of
@@ -39,6 +40,8 @@ DATA_DIRECTORY: Final = Path(__file__).parent / "data"
 _BYTES_A_ROW: Final = 360
 """Memory needed per row if a swarm starts without forking: six processes read the recording at once, 60 bytes each."""
 _PACKAGE: Final = "package"
+_TABLE_FILE: Final = Path("data")
+"""A table in memory has no name, so it is named as this file would be."""
 _SHIPPED: Final[dict[str, tuple[str, Recording]]] = {
     "us-stocks": (
         "us_stocks_daily.parquet",
@@ -52,9 +55,9 @@ _SHIPPED: Final[dict[str, tuple[str, Recording]]] = {
 
 
 def load_market(
-    source: str | Path, traded: Instruments | None = None, reading: str = "", wanted: Wanted = NOTHING_WANTED
+    source: str | Path | Sheet, traded: Instruments | None = None, reading: str = "", wanted: Wanted = NOTHING_WANTED
 ) -> MarketData:
-    """Load a bundled market by name (`us-stocks`, `futures-ticks`), or the user's own recording by path.
+    """Load a bundled market by name (`us-stocks`, `futures-ticks`), or the user's own by path or as a table.
 
     `traded` holds the instruments and units that a session has stored; if None, they are derived from the data.
     `reading` is the `data_reading` setting (see `core.market.choices`); `wanted` is `Settings.wanted_units`.
@@ -73,17 +76,22 @@ def load_market(
     choices = replace(choices, bars_need_close=wanted.bars_need_close)
     choices = replace(choices, as_version_7=wanted.as_version_7 or choices.as_released)
     wanted = replace(wanted, traded=traded, together=wanted.together or choices.exact)
+    label = source.label if isinstance(source, Sheet) else source
     try:
         data = _load(source, wanted, choices)
     except (MemoryError, duckdb.OutOfMemoryException) as error:
-        raise MarketDataError(source, "there is not enough memory for the market data's rows", SPAN_REMEDY) from error
+        raise MarketDataError(label, "there is not enough memory for the market data's rows", SPAN_REMEDY) from error
     if traded is not None and data.spec.symbols != traded.symbols:
         problem = f"the market data holds {named(data.spec.symbols)}, the session trades {named(traded.symbols)}"
-        raise MarketDataError(source, problem, "Restore the data that the session was created with")
+        raise MarketDataError(label, problem, "Restore the data that the session was created with")
     return data
 
 
-def _load(source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
+def _load(source: str | Path | Sheet, wanted: Wanted, choices: Choices) -> MarketData:
+    if isinstance(source, Sheet):
+        recording = Recording(_TABLE_FILE.stem, source.label, wanted=wanted)
+        prices = read_prices(source, choices, _rows_that_fit())
+        return _assembled([prices], [_TABLE_FILE], recording, choices)
     if isinstance(source, str) and source in _SHIPPED:
         file, recording = _SHIPPED[source]
         verify_checksum(DATA_DIRECTORY / file)
@@ -119,8 +127,7 @@ def _load_recognised(
     if traded is None:
         _refuse_mixed_downloads(files)
     source = Path(recording.source)
-    may_refuse = recording.wanted.may_refuse
-    skipped = check_skipped(source, files, choices) if may_refuse and source.is_dir() else ()
+    skipped = check_skipped(source, files, choices) if recording.wanted.may_refuse and source.is_dir() else ()
     # Earlier releases read each column of a Parquet table with two column levels as an instrument.
     has_levels = traded is None or not traded.symbols[0].startswith("('")
     read: list[Prices] = []
@@ -129,17 +136,25 @@ def _load_recognised(
             sheet = open_sheet(connection, file, Path(copies), budget)
             sheet = with_column_levels(sheet, choices) if has_levels and choices.as_released else sheet
             prices = read_prices(sheet, choices, rows_most, is_stored=traded is not None)
+        read.append(prices)
+        rows_most -= len(prices.table)
+    return _assembled(read, files, recording, choices, skipped)
+
+
+def _assembled(
+    read: list[Prices], files: list[Path], recording: Recording, choices: Choices, skipped: Sequence[str] = ()
+) -> MarketData:
+    """Check the rows that were `read` from `files`, and merge them. `skipped` has the notices of unread files."""
+    may_refuse = recording.wanted.may_refuse
+    for at, (file, prices) in enumerate(zip(files, read, strict=True)):
         if may_refuse:
             check_wide(prices, choices)
         if prices.instrument is None:
-            prices = replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
-        read.append(prices)
-        rows_most -= len(prices.table)
-    for file, prices in zip(files, read, strict=True):
+            read[at] = replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
         if (prices.quantity is None) != (read[0].quantity is None):
             problem = f"the file holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
             raise MarketDataError(file, problem, "Give the path of a single market data file")
-    read = with_parts_joined(source, read, choices, may_refuse=may_refuse)
+    read = with_parts_joined(Path(recording.source), read, choices, may_refuse=may_refuse)
     if read[0].quantity is not None:
         data = ticks_of(read, recording, choices)
         said = data.remarks

@@ -679,6 +679,15 @@ class BacktestResult:
     """The closed positions, with the columns of `--round-trips`."""
     _draw: Callable[[], str] | None = None
 
+    if not TYPE_CHECKING:  # With this method, a type checker would accept any attribute.
+
+        def __getattribute__(self, name: str) -> Any:
+            """Build the rows on first use, because most callers read only the figures."""
+            value = super().__getattribute__(name)
+            if name.endswith("_rows") and callable(value):
+                value = self.__dict__[name] = value()
+            return value
+
     def _repr_html_(self) -> str | None:
         return self._draw() if self._draw else None
 

@@ -30,6 +30,7 @@ from core.commands.backtest.time_limits import timed_load
 from core.commands.backtest.vectorised import SignalTable, is_vectorised
 from core.exchanges.local.recorded import ReplayedPrices, exchange_settings
 from core.market.events import MarketData, PanelEvents
+from core.market.files.sheet import Sheet
 from core.market.layout import HISTORY
 from core.market.load import load_market
 from core.model.cuts import Cut
@@ -111,7 +112,7 @@ class Backtester:
             raise ConfigError("a backtest needs --strategy FILE; `tradetui new strategy` writes an example")
         self.parameters = check_classes(self.sources, self.classes, settings.strategy_parameters, live=bool(live))
         self.needs = {need for each in self.classes for need in each.needs}
-        recorded = data or (_load(settings) if settings.data or live is None else None)
+        recorded = data or (load_data(settings.data, settings) if settings.data or live is None else None)
         self.terms = live.terms(self.classes, recorded) if isinstance(live, LiveFetch) else live or NO_TERMS
         self.data = self.terms.market_data(settings, recorded)
         self.exchange = exchange_settings(settings, scale_of(self.data.spec), self.terms.fees)
@@ -182,10 +183,10 @@ def _source_of(strategy_class: type[Strategy]) -> StrategySource:
     return StrategySource(Path(code.co_filename if code else strategy_class.__name__), "", strategy_class.__name__)
 
 
-def _load(settings: Settings) -> MarketData:
+def load_data(source: str | Path | Sheet, settings: Settings) -> MarketData:
     try:
         wanted = replace(settings.wanted_units, steps_min=HISTORY_MIN + BARS_MIN)
-        return load_market(settings.data, None, settings.data_reading, wanted)
+        return load_market(source, None, settings.data_reading, wanted)
     except (MarketDataError, OSError, ValueError) as error:
         raise ConfigError(f"--data: {error}") from error
 
@@ -303,7 +304,7 @@ class _Run:
         tracks = books.tracks.after(
             steps, books.closes, plan.targets, plan.sides, plan.reasons, books.held_lots, plan.signals
         )
-        if said.options is not None or self._has_exits:
+        if self._has_exits or said.has_exits:
             tracks = self._with_exits(tracks, books, said)
         if self._stops.is_active:
             has_orders = plan.orders or self._waiting
@@ -315,7 +316,7 @@ class _Run:
             if at in self._waiting:
                 earlier, earlier_said = self._waiting.pop(at)
                 self._execute(earlier, [0], earlier_said, books.step, books.closes)
-        if said.options is not None and said.options.has_prices:
+        if self._has_exits and said.options is not None and said.options.has_prices:
             self._levels.note_refused_entries(books, plan.reasons)
         for cut, instruments in plan.cut_instruments.items():
             self._cuts[cut] += len(instruments)
@@ -362,8 +363,11 @@ class _Run:
             self._unrecorded_row = opening
         stop = row + 1 if has_closed else row
         if self._unrecorded_row < stop:
-            values = self._data.events.closes(self._unrecorded_row, stop) @ portfolio.positions.astype(np.float64)
-            risk.note_close(portfolio.cash + min(values.tolist()))
+            worth = 0.0
+            if any(portfolio.positions.tolist()):
+                closes = self._data.events.closes(self._unrecorded_row, stop)
+                worth = min(closes.dot(portfolio.positions.astype(np.float64)).tolist())
+            risk.note_close(portfolio.cash + worth)
             self._unrecorded_row = stop
 
     def _fill_stops(self, held: Holdings, *, at_open: bool) -> Holdings:

@@ -1,9 +1,13 @@
-"""Saves a pandas or Polars DataFrame for the file reader, so that it gets the same layouts and checks as a file."""
+"""Gives a pandas or Polars DataFrame to the file reader, so that it gets the same layouts and checks as a file."""
 
 from __future__ import annotations
 
 import re
-from contextlib import suppress
+import tempfile
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import lru_cache
 from numbers import Number
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -13,9 +17,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.files.recognise import is_date
-from core.market.sql import connect, identifier, literal, output_file
+from core.market.files.sheet import Sheet, typed_sheet
+from core.market.sql import connect, identifier
 from core.session.settings import ConfigError
 
+FRAME_LABEL: Final = "the DataFrame"
 _SAMPLE_ROWS: Final = 200
 _NUMBER_AS_TEXT: Final = re.compile(r"[\W\d]*\d[\W\d]*")
 _NAMED_ZONE: Final = re.compile(r"UTC|\w+/[\w/+-]+")
@@ -28,10 +34,11 @@ class _Column(NamedTuple):
     """The time zone of a column of times, whose `values` are then in UTC."""
 
 
-def save_frame(frame: Any, folder: Path) -> Path:
-    """Write `frame` into `folder` as Parquet, and return the file. Raises ConfigError for any other object.
+@contextmanager
+def opened_frame(frame: Any) -> Iterator[Sheet | Path]:
+    """Yield `frame` as a source for `load_market`. Raises ConfigError for any other object.
 
-    A frame that needs parsing, as for prices like `$1,234.50`, is written as CSV instead.
+    A frame that needs parsing, as for prices like `$1,234.50`, is written to a temporary CSV file.
     """
     is_polars = hasattr(frame, "write_csv")
     if not (is_polars or hasattr(frame, "to_csv")):
@@ -41,15 +48,27 @@ def save_frame(frame: Any, folder: Path) -> Path:
     else:
         frame = _with_names(frame)
         columns = _pandas_columns(frame)
-    if _is_typed(columns):
-        with suppress(duckdb.Error):  # a type that DuckDB does not know
-            return _write_parquet(columns, folder / "data.parquet")
-    file = folder / "data.csv"
-    if is_polars:
-        frame.write_csv(file)
-    else:
-        frame.to_csv(file, index=frame.index.names != [None])
-    return file
+    connection = _connection(threading.get_ident())
+    if _is_typed(columns) and _create_table(connection, columns):
+        try:
+            zone = next((each.zone for each in columns if each.zone), "")
+            yield typed_sheet(connection, FRAME_LABEL, "frame", zone=zone)
+        finally:
+            connection.execute("DROP TABLE frame")
+        return
+    with tempfile.TemporaryDirectory(prefix="tradetui-backtest-") as folder:
+        file = Path(folder).resolve() / "data.csv"
+        if is_polars:
+            frame.write_csv(file)
+        else:
+            frame.to_csv(file, index=frame.index.names != [None])
+        yield file
+
+
+@lru_cache(maxsize=1)  # Opening a database takes longer than reading most frames.
+def _connection(thread_id: int) -> duckdb.DuckDBPyConnection:
+    """Return an empty database for one thread. It starts no threads, so the process can still fork."""
+    return connect(config={"threads": 1})
 
 
 def _with_names(frame: Any) -> Any:
@@ -106,7 +125,8 @@ def _is_typed(columns: list[_Column]) -> bool:
     return True
 
 
-def _write_parquet(columns: list[_Column], file: Path) -> Path:
+def _create_table(connection: duckdb.DuckDBPyConnection, columns: list[_Column]) -> bool:
+    """Copy the columns to the table `frame`. Return False if DuckDB does not know one of their types."""
     arrays = {}
     selected = []
     for at, (name, values, zone) in enumerate(columns):
@@ -117,11 +137,11 @@ def _write_parquet(columns: list[_Column], file: Path) -> Path:
         elif values.dtype == np.float32:  # 100.1 must not become 100.09999847.
             column = f"{column}::VARCHAR::DOUBLE"
         selected.append(f"{column} AS {identifier(name)}")
-    # The reader finds the zone where pandas notes it.
-    zone = next((each.zone for each in columns if each.zone), "")
-    notes = literal(f'{{"timezone": "{zone}"}}')
-    options = f"FORMAT parquet, COMPRESSION uncompressed, DICTIONARY_SIZE_LIMIT 0, KV_METADATA {{pandas: {notes}}}"
-    with connect(writes=[file], config={"threads": 1}) as connection:
-        connection.register("frame", arrays)
-        connection.execute(f"COPY (SELECT {', '.join(selected)} FROM frame) TO {output_file(file)} ({options})")
-    return file
+    try:
+        connection.register("arrays", arrays)
+        connection.execute(f"CREATE OR REPLACE TABLE frame AS SELECT {', '.join(selected)} FROM arrays")
+    except duckdb.Error:
+        return False
+    finally:
+        connection.unregister("arrays")
+    return True

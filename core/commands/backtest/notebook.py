@@ -2,29 +2,33 @@
 
 from __future__ import annotations
 
-import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
 
-from core.commands.backtest.frames import save_frame
+from core.commands.backtest.engine import load_data
+from core.commands.backtest.frames import FRAME_LABEL, opened_frame
+from core.commands.backtest.grid import Search
 from core.commands.backtest.live.settings import backtest_settings
-from core.commands.backtest.outcome import ORDER_COLUMNS
+from core.commands.backtest.outcome import ORDER_COLUMNS, BacktestOutcome
 from core.commands.backtest.presentation import Outputs, conditions, document_of, notes, summary_rows, title, to_dict
 from core.commands.backtest.request import Request, carry_out
+from core.market.events import MarketData
 from core.model.market.errors import MarketDataError
 from core.observe.ledger.round_trips import ROUND_TRIP_COLUMNS
 from core.observe.report.layout import to_html_fragment
 from core.session.process.consoles import PlainConsole
-from core.session.settings import ConfigError
+from core.session.settings import ConfigError, Settings
 from core.strategy import api
 from core.strategy.load import StrategyError
 from core.strategy.user.tracebacks import user_traceback
 
 _RESULT_TYPES: Final = {"Targets": api.Targets, "Weights": api.Weights}
+_CLOSES_KEPT_MAX: Final = 100_000
+"""A result with more closes prepares its pictures at once, because a notebook may keep hundreds of results."""
 
 
 def run_backtest(
@@ -44,24 +48,24 @@ def run_backtest(
     config = values.pop("config", None)
     config_file = None if config is None else Path(config).expanduser()
     console = PlainConsole(stderr=True)
-    with tempfile.TemporaryDirectory(prefix="tradetui-backtest-") as folder:
-        is_frame = not isinstance(data, str | Path | None)
-        if is_frame:
-            data = save_frame(data, Path(folder).resolve())
-            values["data_reading"] = ",".join(filter(None, ("decimal=point", values.get("data_reading"))))
-        request = Request(
-            backtest_settings(config_file, data=data, strategy=None if is_class else strategy, **values),
-            outputs=Outputs(**{name: Path(path).expanduser() for name, path in files.items() if path is not None}),
-            grid=_grid_text(grid) if isinstance(grid, Mapping) else grid,
-            strategy_class=_adopted(strategy) if is_class else None,
-            **flags,
-        )
-        try:
-            outcome, search = carry_out(request, console)
-        except (ConfigError, MarketDataError, StrategyError) as error:
-            is_users = isinstance(error, StrategyError) and user_traceback(error)
-            cause = error.__cause__ if is_users else None
-            raise ValueError(str(error).replace(str(data), "the DataFrame") if is_frame else str(error)) from cause
+    is_frame = not isinstance(data, str | Path | None)
+    if is_frame:
+        values["data_reading"] = ",".join(filter(None, ("decimal=point", values.get("data_reading"))))
+    values |= {"data": FRAME_LABEL if is_frame else data, "strategy": None if is_class else strategy}
+    checked = backtest_settings(config_file, **values)
+    request = Request(
+        checked,
+        outputs=Outputs(**{name: Path(path).expanduser() for name, path in files.items() if path is not None}),
+        grid=_grid_text(grid) if isinstance(grid, Mapping) else grid,
+        strategy_class=_adopted(strategy) if is_class else None,
+        data=_load_frame(data, checked) if is_frame else None,
+        **flags,
+    )
+    try:
+        outcome, search = carry_out(request, console)
+    except (ConfigError, MarketDataError, StrategyError) as error:
+        is_users = isinstance(error, StrategyError) and user_traceback(error)
+        raise ValueError(str(error)) from (error.__cause__ if is_users else None)
     figures, said = outcome.to_dict(), notes(outcome, search)
     for sentence in said:
         console.print(sentence, style="yellow", soft_wrap=True)
@@ -73,16 +77,36 @@ def run_backtest(
     if search is not None:
         start, until = search.dates
         lines.append(f"the parameters are the best of {len(search.trials):,} combinations from {start} to {until}")
+    kept = outcome.without_prices()
     return {
         **{name: figures[name] for name in ("final_equity", "orders", "max_drawdown", "sharpe")},
         "summary": to_dict(outcome, search),
         "times": outcome.times_ns.view("datetime64[ns]"),
         "equity": outcome.curve.equity,
-        "order_rows": [dict(zip(ORDER_COLUMNS, row, strict=True)) for row in outcome.order_rows()],
+        "order_rows": partial(_as_dicts, ORDER_COLUMNS, kept.order_rows),
         "text": "\n".join((*lines, *said)),
-        "round_trip_rows": [dict(zip(ROUND_TRIP_COLUMNS, row, strict=True)) for row in outcome.round_trip_rows()],
-        "_draw": partial(to_html_fragment, document_of(outcome, search, in_notebook=True)),
+        "round_trip_rows": partial(_as_dicts, ROUND_TRIP_COLUMNS, kept.round_trip_rows),
+        "_draw": _drawing(outcome, search),
     }
+
+
+def _load_frame(frame: Any, settings: Settings) -> MarketData:
+    with opened_frame(frame) as source:
+        try:
+            return load_data(source, settings.for_own_strategy())
+        except ConfigError as error:
+            raise ValueError(str(error).replace(str(source), FRAME_LABEL)) from None
+
+
+def _as_dicts(columns: Sequence[str], rows: Callable[[], Iterable[Sequence[Any]]]) -> list[dict[str, Any]]:
+    return [dict(zip(columns, row, strict=True)) for row in rows()]
+
+
+def _drawing(outcome: BacktestOutcome, search: Search | None) -> Callable[[], str]:
+    """Return the function that draws a result in a notebook."""
+    if len(outcome.data.ts_ns) * len(outcome.data.spec.instruments) > _CLOSES_KEPT_MAX:
+        return partial(to_html_fragment, document_of(outcome, search, in_notebook=True))
+    return lambda: to_html_fragment(document_of(outcome, search, in_notebook=True))
 
 
 def _plain(value: Any) -> Any:

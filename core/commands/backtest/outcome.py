@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property, partial
 from typing import Any, Final, NamedTuple
@@ -292,6 +292,13 @@ class BacktestOutcome:
             "buy_and_hold_return": float(held[-1]),
             "buy_and_hold_max_drawdown": largest_drawdown(1.0 + held).fraction,
         }
+
+    def without_prices(self) -> BacktestOutcome:
+        """Return a copy that can give its rows, but does not keep the market's prices in memory."""
+        data = replace(self.data, events=PanelEvents(np.empty((0, 0), np.int64)), columns={}, causes=None)
+        copy = replace(self, data=data)
+        vars(copy).update(fill_times_ns=self.fill_times_ns, round_trips=self.round_trips)
+        return copy
 
     def round_trip_rows(self) -> Iterator[tuple[Cell, ...]]:
         """Return a row of `ROUND_TRIP_COLUMNS` for each closed position."""

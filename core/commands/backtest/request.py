@@ -19,6 +19,7 @@ from core.commands.backtest.period import parse_time, time_text
 from core.commands.backtest.presentation import Outputs
 from core.commands.backtest.repeat import BacktestCheck
 from core.commands.backtest.review import reviewed
+from core.market.events import MarketData
 from core.market.files.summary import unaffordable
 from core.market.load import market_files
 from core.market.shipped import SHIPPED_MARKETS
@@ -43,6 +44,8 @@ class Request:
     scheduler: str = ""
     strategy_class: type[Strategy] | None = None
     """A class to backtest instead of the file that the setting `strategy` names."""
+    data: MarketData | None = None
+    """Prices to use instead of those that the setting `data` names."""
 
 
 def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Search | None]:
@@ -57,7 +60,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
     with Progress(console=console, transient=True, disable=not (can_draw and settings.market)) as bar:
         live = LiveFetch(settings, request.start, request.until, bar) if settings.market else None
-        backtester = Backtester(settings, FillRule(request.fill), request.strategy_class, live=live)
+        backtester = Backtester(settings, FillRule(request.fill), request.strategy_class, request.data, live)
     data = backtester.data
     if data.understood:
         console.print(f"{data.spec.name}: {data.understood}", style="dim", soft_wrap=True)
@@ -117,4 +120,6 @@ def _check(request: Request) -> None:
     settings = request.settings
     inputs: list[Path] = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
     inputs += [Path(settings.patterns)] if settings.patterns else []
-    request.outputs.check(inputs + ([] if settings.data in ("", *SHIPPED_MARKETS) else market_files(settings.data)))
+    if request.data is None and settings.data not in ("", *SHIPPED_MARKETS):
+        inputs += market_files(settings.data)
+    request.outputs.check(inputs)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
-from functools import lru_cache, partial
-from typing import Any, Final, NoReturn
+from functools import cached_property, lru_cache, partial
+from typing import Any, Final, NamedTuple, NoReturn
 
 import numpy as np
 from numpy.typing import NDArray
@@ -28,7 +28,7 @@ from core.strategy.market_view import last_exits_in
 from core.strategy.repeat.sample import CallSampler, Sample
 from core.strategy.runner import Question, StrategyRunner
 from core.strategy.user.answers import fingerprint
-from core.strategy.user.history import BarHistory, market_before, start_bars_max, strict_window
+from core.strategy.user.history import BarHistory, PastBars, market_before, start_bars_max, strict_window
 
 _HISTORY_SAMPLES: Final = 12
 
@@ -79,10 +79,12 @@ class Signals:
             only.set_switches(self._toggles)
         self._fingerprint = object()
         self._quantum = data.spec.quantum
-        self._times = (data.ts_ns - data.date_offset_ns).view("datetime64[ns]")
+        self._facts = _Facts(data, self._bars, (data.ts_ns - data.date_offset_ns).view("datetime64[ns]"))
         self._lots: list[int] = []
         """The positions that `_shared` holds."""
-        self._shared = dict(vars(self.market(data.layout.first_trading_row, 1)), _wrap=strict_window)
+        attributes = vars(self.market(data.layout.first_trading_row, 1))
+        self._shared = {name: value for name, value in attributes.items() if name not in vars(_Bar)}
+        self._shared |= {"_wrap": strict_window, "_facts": self._facts}
 
     def fit_for(self, row: int) -> None:
         """Give each fitted strategy the model that serves `row`."""
@@ -126,24 +128,15 @@ class Signals:
         data, spec, past = self.data, self.data.spec, self._bars.at(row)
         if held is not None:
             inputs["positions"], inputs["cash"] = spec.quantity(np.array(held.lots)), held.cash * spec.quantum
-            inputs["held"] = partial(self._courses, held, row)
-            inputs["levels"] = partial(self._levels, held, row)
-            inputs["last_exits"] = partial(self._last_exits, held, row)
+            inputs["held"] = partial(self._facts.courses, held, row)
+            inputs["levels"] = partial(self._facts.levels, held, row)
+            inputs["last_exits"] = partial(self._facts.last_exits, held, row)
         step, closes = row - data.layout.first_trading_row, past.closes(min(length, row + 1))
         time_ns, states = data.ts_ns.item(row) - data.date_offset_ns, self._states(row)
         return Market(closes, spec.symbols, step=step, time_ns=time_ns, past=past, states=states, **inputs)
 
     def _states(self, row: int) -> tuple[str, ...]:
         return () if self.data.causes is None else _states_of(self.data.causes[row].tobytes())
-
-    def _courses(self, held: Holdings, row: int) -> Sequence[NDArray[np.float64]]:
-        return held.books(self.data, row).held(self.data.spec)
-
-    def _levels(self, held: Holdings, row: int) -> Sequence[NDArray[np.float64]]:
-        return held.books(self.data, row).levels(self.data.spec)
-
-    def _last_exits(self, held: Holdings, row: int) -> LastExits:
-        return last_exits_in(self.data, held.books(self.data, row))
 
     def ask(self, held: Holdings, length: int, extras: Extras | None) -> Said:
         """Return the result of any strategies at `held.row`, computed as on a node."""
@@ -168,28 +161,25 @@ class Signals:
             last = min(last, self.fits[0].next_row - 1)
         clock_ns = time.perf_counter_ns
         limit_ns = self.limits.limit_ns
-        data, call, bars_at, courses = self.data, self.simple.call, self._bars.at, self._courses
-        levels = self._levels
-        last_exits = self._last_exits
+        data = self.data
+        call = self.simple.call
         origin = data.layout.first_trading_row
-        times = self._times
         length = max(length, self.simple.history)
         row, due, shared = held.row, None, self._shared
         if held.lots != self._lots:
             self._lots = held.lots
             shared["positions"] = _locked(data.spec.quantity(np.array(held.lots, np.int64)))
         shared["cash"] = held.cash * self._quantum
+        shared["_holdings"] = held
+        closes = self._bars.at(last).closes(last - held.row + length)
         began_ns = clock_ns()
         while True:
             # Copying the attributes that stay the same is several times faster than the constructor.
-            market = object.__new__(Market)
+            market = object.__new__(_Bar)
             market.__dict__ = shared.copy()
-            market._past = past = bars_at(row)
-            market.closes = strict_window(past.close_block.rows(row + 1 - length, row + 1))
-            market._make_held = partial(courses, held, row)
-            market._make_levels = partial(levels, held, row)
-            market._make_last_exits = partial(last_exits, held, row)
-            market.step, market.time = row - origin, times[row]
+            start = row - held.row
+            market.closes = strict_window(closes[:, start : start + length])
+            market.step = row - origin
             if data.causes is not None:
                 market.states = _states_of(data.causes[row].tobytes())
             try:
@@ -210,6 +200,51 @@ class Signals:
             if row == last or row == (due := due or due_row(last)):
                 return row, self._said
             row += 1
+
+
+class _Facts(NamedTuple):
+    """Computes what a market has beyond its closes."""
+
+    data: MarketData
+    bars: BarHistory
+    times: NDArray[np.datetime64]
+
+    def courses(self, held: Holdings, row: int) -> Sequence[NDArray[np.float64]]:
+        return held.books(self.data, row).held(self.data.spec)
+
+    def levels(self, held: Holdings, row: int) -> Sequence[NDArray[np.float64]]:
+        return held.books(self.data, row).levels(self.data.spec)
+
+    def last_exits(self, held: Holdings, row: int) -> LastExits:
+        return last_exits_in(self.data, held.books(self.data, row))
+
+
+class _Bar(Market):
+    """A market of `Signals.advance`. What few strategies read is made on first use."""
+
+    _facts: _Facts
+    _holdings: Holdings
+
+    @property
+    def _row(self) -> int:
+        return self._facts.data.layout.first_trading_row + self.step
+
+    @cached_property
+    def _past(self) -> PastBars:  # type: ignore[override]
+        return self._facts.bars.at(self._row)
+
+    @cached_property
+    def time(self) -> Any:  # type: ignore[override]
+        return self._facts.times[self._row]
+
+    def _make_held(self) -> Sequence[NDArray[np.float64]]:  # type: ignore[override]
+        return self._facts.courses(self._holdings, self._row)
+
+    def _make_levels(self) -> Sequence[NDArray[np.float64]]:  # type: ignore[override]
+        return self._facts.levels(self._holdings, self._row)
+
+    def _make_last_exits(self) -> LastExits:  # type: ignore[override]
+        return self._facts.last_exits(self._holdings, self._row)
 
 
 def _has_work(kind: type[Strategy]) -> bool:

@@ -53,7 +53,7 @@ class Holdings(NamedTuple):
         if row > first:
             steps = [step - 1] * len(lots)
             high = low = last = ticks[-2].tolist()
-            if row > first + 1:
+            if row > first + 1 and any(lots):
                 high, low = np.maximum.reduce(ticks[:-1]).tolist(), np.minimum.reduce(ticks[:-1]).tolist()
             sides, entry_steps, highs, lows = tracks.at_close(steps, high, lots)
             if low is not high:
@@ -98,13 +98,14 @@ class Skipper:
             return row
         if has_exits or not is_fixed:
             stop = min(stop, row + _SCAN_BARS)
-        closes = self._data.events.closes(row, stop)
         if causes is not None and causes[row:stop].tobytes() == causes[row - 1 : stop - 1].tobytes():
             if not is_fixed and any(causes[row - 1].tobytes()):
                 return row
             causes = None  # no instrument changes its state
-        if is_fixed and not has_exits and causes is None and len(closes) <= _SCAN_COST_BARS:  # faster without numpy
-            return stop if min([sum(map(mul, held.lots, each)) for each in closes.tolist()]) > -held.cash else row
+        is_solvent = held.cash > 0 and min(held.lots) >= 0
+        if is_fixed and is_solvent and not has_exits and causes is None:
+            return stop
+        closes = self._data.events.closes(row, stop)
         worth = closes.dot(np.array(held.lots, np.float64))
         is_due = worth <= _MARGIN * abs(held.cash) - held.cash
         if causes is not None:

@@ -38,6 +38,7 @@ def line_breaks_notice(sheet: Sheet) -> str:
 
 
 def _lines(sheet: Sheet) -> Iterator[str]:
+    assert sheet.file is not None
     with open_unpacked(sheet.file) as stream:
         yield from io.TextIOWrapper(stream, "utf-8-sig", errors="replace", newline="")
 

@@ -63,10 +63,10 @@ class Sheet:
     connection: duckdb.DuckDBPyConnection
     label: str
     """The path as the user gave it, for use in messages."""
-    file: Path
-    """The file that is actually read: the original, a UTF-8 copy or an extracted archive member."""
+    file: Path | None
+    """The file that is actually read: the original, a UTF-8 copy or an extracted archive member. None for a table."""
     scan: str
-    """SQL table expression that reads the file; its only parameter is the path."""
+    """SQL table expression that reads the file; its only parameter is the path, if there is one."""
     names: tuple[str, ...]
     identifiers: tuple[str, ...]
     types: tuple[str, ...]
@@ -82,6 +82,8 @@ class Sheet:
     """Unpacked size of a text file."""
     second_names: tuple[str, ...] = ()
     """The second row of a header with two levels; see `core.market.files.levels`."""
+    zone: str = ""
+    """The time zone that pandas noted for a typed table, whose own times are all in UTC."""
 
     @property
     def is_text(self) -> bool:
@@ -89,7 +91,7 @@ class Sheet:
 
     def query(self, sql: str) -> duckdb.DuckDBPyConnection:
         """Run `sql` with {} standing for the file. Raises duckdb.Error."""
-        return self.connection.execute(with_table(sql, self.scan), [file_pattern(self.file)])
+        return self.connection.execute(with_table(sql, self.scan), [file_pattern(self.file)] if self.file else [])
 
     def fetch(self, expressions: Sequence[str], table: str = "{}") -> list[Any]:
         """Select `expressions` from `table`, and return a masked array for each. In `table`, `{}` means this file."""
@@ -196,10 +198,20 @@ def is_nested(kind: str) -> bool:
 
 
 def _parquet(connection: duckdb.DuckDBPyConnection, path: Path, budget: UnpackBudget) -> Sheet:
-    scan, parameter = "read_parquet(?)", [file_pattern(path)]
-    described = connection.execute(f"DESCRIBE SELECT * FROM {scan}", parameter).fetchall()
-    check_columns(path, len(described))
     check_parquet_size(connection, path, budget)
+    sql = "SELECT value FROM parquet_kv_metadata(?) WHERE key = 'pandas'"
+    notes = connection.execute(sql, [file_pattern(path)]).fetchone()
+    found = re.search(rb'"timezone": "(\w+/[\w/+-]+)"', notes[0]) if notes else None
+    return typed_sheet(connection, str(path), "read_parquet(?)", file=path, zone=found[1].decode() if found else "")
+
+
+def typed_sheet(
+    connection: duckdb.DuckDBPyConnection, label: str, scan: str, *, file: Path | None = None, zone: str = ""
+) -> Sheet:
+    """Open a table whose columns have types. The arguments are those of `Sheet`. Raises MarketDataError."""
+    parameter = [file_pattern(file)] if file else []
+    described = connection.execute(f"DESCRIBE SELECT * FROM {scan}", parameter).fetchall()
+    check_columns(label, len(described))
     names, types = (tuple(str(row[part]) for row in described) for part in (0, 1))
     identifiers = tuple(map(identifier, names))
     texts = ", ".join(
@@ -208,7 +220,7 @@ def _parquet(connection: duckdb.DuckDBPyConnection, path: Path, budget: UnpackBu
     )
     rows = min(_SAMPLE_ROWS, _SAMPLE_CELLS // len(names))
     sample = connection.execute(f"SELECT {texts} FROM (FROM {scan} LIMIT {rows})", parameter).fetchall()
-    return Sheet(connection, str(path), path, scan, names, identifiers, types, tuple(sample))
+    return Sheet(connection, label, file, scan, names, identifiers, types, tuple(sample), zone=zone)
 
 
 def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budget: UnpackBudget) -> Sheet:

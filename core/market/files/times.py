@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import datetime, tzinfo
+from datetime import datetime
 from functools import cached_property
 from typing import Any, Final
 
@@ -39,7 +39,7 @@ from core.market.files.values import (
     zone_text,
 )
 from core.market.files.zones import NS_PER_DAY, may_be_clock_change, offsets_ns, second_pass, zone_of_suffix
-from core.market.sql import file_pattern, index_in
+from core.market.sql import index_in
 from core.model.market.errors import ROW_REMEDY, MarketDataError
 
 TIMEZONE_REMEDY: Final = "Name the time zone of the file, as with timezone=America/New_York in data_reading"
@@ -196,7 +196,7 @@ class TimeColumn:
             text = f"regexp_replace({without_zone(self._time_text)}, '{_OFFSET}', '\\1')"
             local = np.ma.getdata(self._sheet.fetch([date_text(text, self._shape(texts, text))])[0])
             local = local if rows is None else local[rows]
-        zone = self._choices.timezone or self._stored_zone()
+        zone = self._choices.timezone or (zone_named(self._sheet.zone) if "/" in self._sheet.zone else None)
         if zone is not None and (local == utc).all():
             local = utc + offsets_ns(utc + offsets_ns(utc, zone, 0), zone, 0)
         days, clock = np.divmod(local, NS_PER_DAY)
@@ -208,15 +208,6 @@ class TimeColumn:
             return utc
         self._said[:] = [text for text in self._said if text != _ZONE_IGNORED]
         return np.asarray(days * NS_PER_DAY)
-
-    def _stored_zone(self) -> tzinfo | None:
-        """Return the time zone that pandas noted in a Parquet file, whose own times are all in UTC."""
-        if self._sheet.is_text:
-            return None
-        sql = "SELECT value FROM parquet_kv_metadata(?) WHERE key = 'pandas'"
-        notes = self._sheet.connection.execute(sql, [file_pattern(self._sheet.file)]).fetchone()
-        found = re.search(rb'"timezone": "(\w+/[\w/+-]+)"', notes[0]) if notes else None
-        return zone_named(found[1].decode()) if found else None
 
     @cached_property
     def _may_be_dated(self) -> bool:

@@ -185,12 +185,14 @@ class _Window(np.ndarray[Any, Any]):
         length = self.length
         if not length:
             return plain[key]
+        if isinstance(key, _INTEGERS) and plain.ndim > 1:
+            return strict_window(plain[key])
         if isinstance(key, tuple):
             last = key[-1] if key and (len(key) == plain.ndim or key[0] is Ellipsis) else None
         elif plain.ndim == 1:
             last = key
         else:
-            return strict_window(plain[key]) if isinstance(key, _INTEGERS) else plain[key]
+            return plain[key]
         start = last.start if type(last) is slice else last
         if isinstance(start, _INTEGERS) and start < -length:
             raise HistoryError(

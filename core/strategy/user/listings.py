@@ -114,6 +114,8 @@ class _BlankedMarket(Market):
 
     def __init__(self, whole: Market, blanks: NDArray[np.int64]) -> None:
         self.__dict__.update(whole.__dict__)
+        self._past = whole._past
+        self.time = whole.time
         self._indicators = None
         self._whole = whole
         self._blanks = {at: blanks.item(at) for at in np.flatnonzero(blanks).tolist()}

@@ -8,7 +8,8 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.commands.backtest.frames import save_frame
+from core.commands.backtest.frames import opened_frame
+from core.market.files.sheet import Sheet
 from core.market.load import load_market
 from core.model.market.errors import MarketDataError
 from core.session.settings import load_settings
@@ -44,7 +45,7 @@ def bars() -> Any:
     return pandas.DataFrame(columns, pandas.date_range("2020-01-01", periods=500, name="Date")).round(2)
 
 
-def read(file: Path) -> list[Any]:
+def read(file: Path | Sheet) -> list[Any]:
     data = load_market(file, None, "decimal=point", load_settings().wanted_units)
     return [data.spec.symbols, data.spec.tick_sizes, data.ts_ns, data.events.close, data.events.rest, data.columns]
 
@@ -52,14 +53,14 @@ def read(file: Path) -> list[Any]:
 @pytest.mark.parametrize("case", TYPED | TEXT)
 def test_a_frame_gives_the_data_of_its_csv_file(bars: Any, tmp_path: Path, case: str) -> None:
     frame = (TYPED | TEXT)[case](bars)
-    file = save_frame(frame, tmp_path)
-    assert file.suffix == (".parquet" if case in TYPED else ".csv")
-    found = read(file)
+    with opened_frame(frame) as source:
+        assert isinstance(source, Sheet if case in TYPED else Path)
+        found = read(source)
     frame.to_csv(tmp_path / "data.csv")
     np.testing.assert_equal(found, read(tmp_path / "data.csv"))
 
 
-def test_a_frame_is_checked_like_a_file(bars: Any, tmp_path: Path) -> None:
+def test_a_frame_is_checked_like_a_file(bars: Any) -> None:
     bars.loc["2020-01-05", "Close"] = -1.0
-    with pytest.raises(MarketDataError, match=r"row 5.*Close"):
-        read(save_frame(bars, tmp_path))
+    with pytest.raises(MarketDataError, match=r"the DataFrame, row 5.*Close"), opened_frame(bars) as source:
+        read(source)

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import gc
 import importlib.util
 import pickle
 import sys
+import weakref
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
+from core.commands.backtest.outcome import BacktestOutcome
 from core.public import tradetui
 from core.strategy import api
 from tests.support.market.backtests import CROSS, day, write_walk
@@ -60,6 +64,27 @@ def test_a_notebook_shows_warnings_and_plots(installed: Any, tmp_path: Path) -> 
         result.round_trip_rows,
         False,
     )
+
+
+def test_a_result_builds_its_rows_on_first_use_and_keeps_no_large_market(
+    installed: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prices = []
+
+    def reviewed(outcome: BacktestOutcome, *_: Any) -> BacktestOutcome:
+        prices.append(weakref.ref(outcome.data.events.close))
+        return outcome
+
+    monkeypatch.setattr("core.commands.backtest.request.reviewed", reviewed)
+    monkeypatch.setattr("core.commands.backtest.request.BacktestCheck.warnings", lambda *_: [])  # Its mock keeps them.
+    monkeypatch.setattr("core.commands.backtest.notebook._CLOSES_KEPT_MAX", 10)
+    with patch.object(BacktestOutcome, "order_rows", autospec=True, side_effect=BacktestOutcome.order_rows) as rows:
+        result = installed.backtest(cross_in_a_cell(), write_walk(tmp_path / "a.csv"))
+        gc.collect()
+        assert (rows.call_count, prices[0]()) == (0, None)
+        assert result.order_rows is result.order_rows
+    assert [type(row) for row in result.order_rows] == [dict] * result.orders
+    assert "<figure" in result._repr_html_()
 
 
 @pytest.mark.parametrize("method", ["signals", "all_signals"])
