@@ -20,7 +20,7 @@ from core.commands.backtest.extras import Extras
 from core.commands.backtest.ledger import Ledger
 from core.commands.backtest.levels import Levels
 from core.commands.backtest.live.fetch import LiveFetch
-from core.commands.backtest.live.terms import NO_TERMS, LiveTerms
+from core.commands.backtest.live.terms import NO_TERMS
 from core.commands.backtest.outcome import BacktestOutcome, FillRule
 from core.commands.backtest.period import BARS_MIN, LESS_HISTORY, Period, choose_period, time_text
 from core.commands.backtest.signals import Signals
@@ -87,11 +87,11 @@ class Backtester:
         fill: FillRule,
         strategy_class: type[Strategy] | None = None,
         data: MarketData | None = None,
-        live: LiveFetch | LiveTerms | None = None,
+        live: LiveFetch | None = None,
     ) -> None:
         """`strategy_class` and `data` override the settings. Raises ConfigError and StrategyError.
 
-        The setting `market` needs `live`: the market's terms, or the means to fetch them.
+        The setting `market` needs `live`, which fetches the market's terms.
         """
         refuse_retired_settings(settings)
         settings = settings.for_own_strategy()
@@ -113,7 +113,7 @@ class Backtester:
         self.parameters = check_classes(self.sources, self.classes, settings.strategy_parameters, live=bool(live))
         self.needs = {need for each in self.classes for need in each.needs}
         recorded = data or (load_data(settings.data, settings) if settings.data or live is None else None)
-        self.terms = live.terms(self.classes, recorded) if isinstance(live, LiveFetch) else live or NO_TERMS
+        self.terms = live.terms(self.classes, recorded) if live else NO_TERMS
         self.data = self.terms.market_data(settings, recorded)
         self.exchange = exchange_settings(settings, scale_of(self.data.spec), self.terms.fees)
 
