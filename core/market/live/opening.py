@@ -12,7 +12,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Wanted
-from core.market.live.history.paging import Span, past_pages
 from core.market.live.history_need import BARS_MIN, BUILT_IN_NEED, HistoryNeed
 from core.market.live.live_bars import UNKNOWN_VOLUME, Bar
 from core.market.live.live_market import (
@@ -24,6 +23,7 @@ from core.market.live.live_market import (
     first_rows,
     parse_step,
 )
+from core.market.live.paging import Span, past_pages
 from core.market.live.pause import Pause
 from core.market.live.source import Listing, MarketSource, OpenedBar, SourceError, UnknownSymbolError
 from core.market.units import chosen_lots, units_for, with_fine_lots

@@ -16,9 +16,9 @@ from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import named
 from core.market.live.history.cache import BarCache, cache_file, open_cache
 from core.market.live.history.download import Download
-from core.market.live.history.paging import Span
 from core.market.live.live_market import HISTORY_ROWS, parse_market, parse_step
 from core.market.live.opening import BEHIND_MS
+from core.market.live.paging import Span
 from core.market.live.source import Listing, SourceError, UnknownSymbolError
 from core.model.market.symbols import bare_symbol, sorted_symbols
 from core.model.text.formats import TimeForm, format_time

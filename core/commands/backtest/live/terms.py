@@ -17,10 +17,10 @@ from core.market.events import MarketData
 from core.market.files.calendars import named
 from core.market.files.recording import Recording
 from core.market.live.history.cache import open_cache
-from core.market.live.history.paging import Span
 from core.market.live.history.panel import downloaded_panel, in_units, with_every_step, with_live_layout
 from core.market.live.live_market import parse_market, parse_step
 from core.market.live.opening import traded_units
+from core.market.live.paging import Span
 from core.market.live.source import Listing
 from core.model.market.errors import MarketDataError
 from core.model.market.spec import PLACES_MOST, MarketSpec

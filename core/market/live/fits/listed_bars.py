@@ -13,9 +13,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.live.history.paging import PAGE_ROWS
 from core.market.live.live_bars import UNKNOWN_VOLUME
 from core.market.live.live_market import HISTORY_ROWS, LiveMarket
+from core.market.live.paging import PAGE_ROWS
 from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource, Page, SourceError
 

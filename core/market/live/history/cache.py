@@ -20,7 +20,7 @@ import platformdirs
 from numpy.typing import NDArray
 
 from core.market.live.exchange_address import parse_address
-from core.market.live.history.paging import Span
+from core.market.live.paging import Span
 from core.market.live.source import Listing
 from core.model.market.errors import MarketDataError
 

@@ -16,8 +16,8 @@ from core.market.intervals import length_ms
 from core.market.live.exchange_address import parse_address
 from core.market.live.fits.listed_bars import REVISED_ROWS
 from core.market.live.history.cache import BarCache, Row
-from core.market.live.history.paging import Span, past_pages
 from core.market.live.opening import source_of
+from core.market.live.paging import Span, past_pages
 from core.market.live.source import Listing, MarketSource, OpenedBar, Page, RegionError, SourceError, UnknownSymbolError
 from core.model.market.spec import Instruments
 

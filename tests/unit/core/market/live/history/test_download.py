@@ -14,8 +14,8 @@ from core.market.events import INACTIVE, NO_BAR, MarketData
 from core.market.files.recording import Recording
 from core.market.live.history import download
 from core.market.live.history.cache import cache_file, open_cache
-from core.market.live.history.paging import Span
 from core.market.live.history.panel import downloaded_panel, in_units, with_every_step
+from core.market.live.paging import Span
 from core.market.live.source import Listing, RegionError, SourceError
 from core.model.market.errors import MarketDataError
 from tests.support.market.past_bars import PAGINGS, TRADED, PastBars

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from core.market.live.history import limits
-from core.market.live.history.paging import Span, past_pages
+from core.market.live import history_limits
+from core.market.live.paging import Span, past_pages
 from core.market.live.source import OpenedBar
 from tests.support.gateway.ccxt_forms import EXCHANGES
 from tests.support.market.exchange_history import HOUR_MS, STATED, ExchangeHistory
@@ -54,6 +54,6 @@ def test_all_bars_arrive_that_the_exchange_has(name: str, monkeypatch: pytest.Mo
 
 
 def test_an_unlisted_exchange_whose_page_is_shorter_than_stated_loses_no_bar(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delitem(limits._LIMITS, "mexc")
+    monkeypatch.delitem(history_limits._LIMITS, "mexc")
     ages = list(range(10_400, 10_300, -1))
     assert downloaded_ages("mexc", ages, monkeypatch) == ages
