@@ -163,6 +163,7 @@ def test_the_warm_up_covers_a_long_history(exchange: Exchange) -> None:
     exchange.add("AAAUSDT", random.Random(0), list(range(-1_300, HOURS.stop)))
     backtester = exchange.backtester(type("Long", (Mean,), {"history": 1_200}))
     assert len(backtester.period(FIRST_DAY)) == HOURS.stop
+    assert backtester.data.layout.first_trading_row == 1_200
 
 
 @pytest.mark.slow

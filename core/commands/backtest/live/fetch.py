@@ -32,7 +32,7 @@ Result = TypeVar("Result")
 DEFAULT_BARS: Final = 10_000
 """The number of bars that are traded without `--from`."""
 BARS_MAX: Final = 20_000_000
-"""The most bars of all symbols together. They take about 2 GB of memory."""
+"""The most bars of all symbols together. Reading them takes about 6 GB of memory."""
 
 
 class LiveFetch:
@@ -50,16 +50,19 @@ class LiveFetch:
         self._step_ms = parse_step(settings.step)
         self._file = cache_file(choice.exchange, settings.price_address)
         self._history: CachedHistory | None = None
+        self._history_rows = HISTORY_ROWS
         self.remarks: list[str] = []
         """What was assumed or differs from the live configuration."""
 
     def terms(self, classes: Sequence[type[Strategy]], recorded: MarketData | None) -> LiveTerms:
         """Return the terms for the bars of `recorded`, or download bars. Raises ConfigError and MarketDataError."""
+        self._history_rows = max([HISTORY_ROWS, *map(history_of, classes)])
+        fit_bars = [each.bars + each.every for each in filter(None, map(fit_terms, classes))]
         with open_cache(self._file, self._settings.step) as cache:
             download = Download(self._exchange, self._settings.price_address, self._settings.step, cache, self._watcher)
             try:
                 if recorded is None:
-                    terms = self._with_history(download, cache, _warm_up_bars(classes))
+                    terms = self._with_history(download, cache, max([self._history_rows, *fit_bars]))
                 else:
                     terms = self._for_file(download, cache, recorded)
             except SourceError as error:
@@ -143,7 +146,7 @@ class LiveFetch:
                 f"the period has {count:,} bars of {self._settings.step} for all symbols together, and the limit is"
                 f" {BARS_MAX:,}; choose a later --from"
             )
-        return CachedHistory(self._file, span, start_ms)
+        return CachedHistory(self._file, span, start_ms, self._history_rows)
 
     def _for_file(self, download: Download, cache: BarCache, recorded: MarketData) -> LiveTerms:
         if bar_length_ns(recorded) != self._step_ms * 1_000_000:
@@ -180,12 +183,6 @@ class _Watcher:
 
     def notice(self, text: str) -> None:
         self._bar.console.print(text, style="dim", soft_wrap=True, markup=False)
-
-
-def _warm_up_bars(classes: Sequence[type[Strategy]]) -> int:
-    """Return the number of past bars that a live start fetches, including those for the first fits."""
-    fit_bars = [terms.bars + terms.every for terms in filter(None, map(fit_terms, classes))]
-    return max([HISTORY_ROWS, *map(history_of, classes), *fit_bars])
 
 
 def _cached_listings(cache: BarCache, symbols: Sequence[str]) -> tuple[Listing, ...]:

@@ -40,6 +40,8 @@ class CachedHistory:
     span: Span
     start_ms: int
     """The opening time of the first bar to trade. The bars before it are the warm-up."""
+    history_rows: int
+    """The number of past bars with which a live session would start, apart from those for fits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +77,7 @@ class LiveTerms:
                 return self._as_live(settings, recorded)
             assert self.history is not None
             data = self._as_live(settings, self._downloaded(settings, self.history))
-            return with_live_layout(data, self.history.start_ms * 1_000_000)
+            return with_live_layout(data, self.history.start_ms * 1_000_000, self.history.history_rows)
         except MarketDataError as error:
             raise ConfigError(str(error)) from error
         except ValueError as error:

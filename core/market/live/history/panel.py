@@ -19,7 +19,7 @@ from core.market.files.recognise import Kind
 from core.market.files.recording import Recording
 from core.market.files.table import Table
 from core.market.layout import HISTORY, Layout, layout_of
-from core.market.live.live_market import HISTORY_LEAST, HISTORY_ROWS
+from core.market.live.live_market import HISTORY_LEAST
 from core.model.market.spec import Instrument, Instruments
 
 _COUNT_MAX: Final = float(1 << 62)
@@ -53,10 +53,10 @@ def downloaded_panel(
     return replace(data, ts_ns=data.ts_ns + step_ns, shift_ns=step_ns, has_end_times=False, remarks=remarks)
 
 
-def with_live_layout(data: MarketData, start_ns: int) -> MarketData:
-    """Return `data` with the pattern library of a live session whose first bar opens at `start_ns`."""
+def with_live_layout(data: MarketData, start_ns: int, history_rows: int) -> MarketData:
+    """Return `data` with the pattern library of a live session that fetches `history_rows` before `start_ns`."""
     warm_up_rows = int(np.searchsorted(data.ts_ns - data.shift_ns, start_ns))
-    library_rows = min(max(warm_up_rows, HISTORY_LEAST), HISTORY_ROWS) - HISTORY
+    library_rows = min(max(warm_up_rows, HISTORY_LEAST), history_rows) - HISTORY
     return replace(data, layout=Layout(len(data.ts_ns), library_rows, HISTORY))
 
 
