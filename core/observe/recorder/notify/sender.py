@@ -16,7 +16,7 @@ import sys
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -46,7 +46,7 @@ from core.session.left_stops import describe_left
 from core.session.process.disk_trouble import explained
 from core.session.process.module_command import environment_of
 from core.session.process.process_care import essential
-from core.session.process.web_request import post_request
+from core.session.process.waiting import wait_until
 from core.session.settings import ConfigError
 from core.session.store import Session, SessionError
 from core.session.store.takeover import StopSale, read_takeover
@@ -54,7 +54,6 @@ from net.bounded import shorten
 from net.tasks import cancel_all
 
 MINUTE_S: Final = 60.0
-WAITING_MAX: Final = KINDS_MAX
 LAST_WORD_S: Final = 3.0
 """How long a stopping recorder tries to send the last alerts; a supervisor kills it after 5 s."""
 GAP_S: Final = 1.0
@@ -67,50 +66,17 @@ ATTEMPTS_PER_TURN: Final = 3
 POLL_S: Final = 0.05
 
 
-@dataclass(frozen=True, slots=True)
-class Message:
-    """An alert that the rate limit lets through."""
-
-    alert: Alert
-    left_out: int = 0
-    """Number of alerts suppressed since the previous message."""
-
-
 class Allowance:
     """Limits the messages per minute."""
 
     def __init__(self, minute_max: int) -> None:
         self._sent_s: deque[float] = deque(maxlen=minute_max)
-        self._left_out = 0
-        self._last: Alert | None = None
-
-    def take(self, found: Sequence[Alert], now_s: float) -> list[Message]:
-        """Return the alerts in `found` that the rate limit allows now, and suppress the rest.
-
-        The last suppressed alert is returned by a later call, once the limit allows it.
-        """
-        messages = []
-        for alert in found:
-            if self.is_full(now_s):
-                self._left_out, self._last = self._left_out + 1, alert
-            else:
-                messages.append(self._message(alert, now_s))
-        if self._last is not None and not self.is_full(now_s):
-            self._left_out -= 1  # It is sent after all.
-            messages.append(self._message(self._last, now_s))
-        return messages
 
     def is_full(self, now_s: float) -> bool:
         return len(self._sent_s) == self._sent_s.maxlen and now_s - self._sent_s[0] < MINUTE_S
 
     def count(self, now_s: float) -> None:
         self._sent_s.append(now_s)
-
-    def _message(self, alert: Alert, now_s: float) -> Message:
-        self.count(now_s)
-        message = Message(alert, self._left_out)
-        self._left_out, self._last = 0, None
-        return message
 
 
 class Alerter:
@@ -197,10 +163,7 @@ class Alerter:
         """Try for `LAST_WORD_S` to send the waiting alerts, and store the rest for the next start."""
         self._is_closing = True
         self.tell(())
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LAST_WORD_S):
-                while self._next() is not None and not self.failure:
-                    await asyncio.sleep(POLL_S)
+        await wait_until(lambda: self._next() is None or self.failure, LAST_WORD_S, POLL_S)
         await cancel_all(self._sending)
         self._look.set()
         await self._saving
@@ -454,9 +417,3 @@ async def run(command: str, body: dict[str, object]) -> str:
             await process.wait()
     code = process.returncode
     return f"{words[0]} exited with code {code}; its errors are in the recorder's log" if code else ""
-
-
-async def post(address: str, body: dict[str, object]) -> str:
-    """POST `body` as JSON without following redirects, and return why that failed, or an empty string."""
-    failure = (await send(post_request(address, json.dumps(body).encode(), "application/json"), address)).explanation
-    return failure and f"the webhook request failed: {failure}"

@@ -24,9 +24,9 @@ from core.model.records import OrderState, Severity
 from core.model.state.signed_changes import TradingState
 from core.observe.client.alerts import Alert
 from core.observe.recorder.notify.files import queue_file
-from core.observe.recorder.notify.sender import Alerter, Allowance, SessionAlerter, post, run
+from core.observe.recorder.notify.sender import Alerter, Allowance, SessionAlerter, deliver, run
 from core.observe.recorder.notify.watch import STANDS_LOOKS, AlertWatch
-from core.observe.recorder.notify.webhooks import DeliveryResult
+from core.observe.recorder.notify.webhooks import DeliveryResult, chat_text
 from core.session.settings import ConfigError, Settings, load_settings, read_settings, write_settings
 from core.session.settings.editing import with_text, write_changes
 from core.session.store import Session
@@ -85,15 +85,13 @@ def test_refused_orders_are_told_together_and_never_again() -> None:
     assert watch.look(snapshot, orders[:8], session.now_ns) == []
 
 
-def test_so_many_leave_a_minute_and_the_rest_are_counted() -> None:
+def test_so_many_leave_a_minute() -> None:
     allowance = Allowance(2)
-    each = [Alert(Severity.ERROR, str(k)) for k in range(9)]
-    assert [(m.alert.text, m.left_out) for m in allowance.take(each[:5], 0.0)] == [("0", 0), ("1", 0)]
-    assert allowance.take((), 59.0) == []
-    assert [(m.alert.text, m.left_out) for m in allowance.take((), 60.0)] == [("4", 2)], "the last that was left out"
-    assert [(m.alert.text, m.left_out) for m in allowance.take(each[5:8], 61.0)] == [("5", 0)]
-    assert [(m.alert.text, m.left_out) for m in allowance.take(each[8:], 125.0)] == [("8", 2)]
-    assert allowance.take((), 300.0) == []
+    allowance.count(0.0)
+    assert not allowance.is_full(1.0)
+    allowance.count(1.0)
+    assert allowance.is_full(59.0)
+    assert not allowance.is_full(60.0)
 
 
 def test_alerts_about_stops_pass_the_limit_and_stop_prints_the_rest(tmp_path, monkeypatch) -> None:
@@ -213,11 +211,11 @@ def server() -> Iterator[tuple[str, list[tuple[str, Any]]]]:
 @pytest.mark.slow
 def test_a_web_address_gets_it_and_no_answer_sends_it_elsewhere(server: tuple[str, list[tuple[str, Any]]]) -> None:
     address, posted = server
-    assert asyncio.run(post(f"{address}/hook", {"text": HOSTILE})) == ""
-    assert "302" in asyncio.run(post(f"{address}/moved", {"text": "x"}))
-    assert "500" in asyncio.run(post(f"{address}/broken", {"text": "x"}))
+    assert asyncio.run(deliver(f"{address}/hook", {"text": HOSTILE, "id": "1"})).failure == ""
+    assert "302" in asyncio.run(deliver(f"{address}/moved", {"text": "x", "id": "1"})).failure
+    assert "500" in asyncio.run(deliver(f"{address}/broken", {"text": "x", "id": "1"})).failure
     assert [path for path, _ in posted] == ["/hook", "/moved", "/broken"]
-    assert posted[0][1] == {"text": HOSTILE}
+    assert posted[0][1] == {"text": chat_text(HOSTILE), "id": "1"}
 
 
 @pytest.mark.slow
