@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.equity import drawdowns, sharpe_ratio, step_returns
+from core.model.equity import drawdowns, sharpe_ratio
 from core.observe.analysis.bootstrap import block_length, quotient_intervals
 from core.observe.analysis.designs import student_t_quantile
 from core.session.store import Session, SessionError
@@ -45,11 +45,6 @@ class EquityCurve:
     """Cash plus starting holdings at their value when the session began; if None, the first value of `equity`."""
     starting_high: float = 0.0
     """The highest equity before the first step: on a live market, `starting_equity`."""
-
-    @property
-    def returns(self) -> NDArray[np.float64]:
-        """Relative change of equity from each close to the next; one element shorter than `equity`."""
-        return step_returns(self.equity)
 
     @property
     def drawdown(self) -> NDArray[np.float64]:

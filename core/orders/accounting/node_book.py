@@ -80,9 +80,8 @@ class RecoveredLog:
         settings = session.settings()
         roster = session.first_roster()
         state = session_genesis(session, settings, spec or market_spec(session, settings))
-        identity = Identity.generate(
-            node
-        )  # nothing that the replay signs is sent, and the node's key stays on its host
+        # Nothing that the replay signs is sent, and the node's key stays on its host.
+        identity = Identity.generate(node)
         with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:
             self._records = log.read_all()
         replica = Replica.recover(

@@ -99,7 +99,7 @@ class FinalBooks:
         self._data = market_data(session, self._settings)
         self._market = live_market(session) if self._settings.market else None
         self.scale = scale_of(self._data.spec)
-        self._symbols = [plain_symbol(name) for name in self.scale.instruments]
+        self.symbols = tuple(map(plain_symbol, self.scale.instruments))
         genesis = session_genesis(session, self._settings, self._data.spec)
         self._state = genesis if sources.longest is None else sources.longest.state
 
@@ -156,7 +156,7 @@ class FinalBooks:
         self._kept_lots = self._kept_in_journal(sources) | self._state.kept_lots
         for order in sources.settled:
             self._read_settled(order)
-        for at in range(len(self._symbols)):
+        for at in range(len(self.symbols)):
             self._value_deposit(at)
 
     def _kept_in_journal(self, sources: OrderSources) -> dict[int, int]:
@@ -383,7 +383,7 @@ class FinalBooks:
         decision = self._state.open_decisions.get(name)
         reason = self._reasons.get(terms_of(request), Reason.OWN.value) if decision is None else decision.reason
         doubt = OpenDoubt(
-            symbol=self._symbols[at],
+            symbol=self.symbols[at],
             order=AdoptedOrder(request, reason, self._reported_trades[name]),
             lot_size=self.scale.lots[at].step,
             tick_size=self.scale.ticks[at].step,
@@ -396,7 +396,7 @@ class FinalBooks:
         has_crashed = status is None or status.run_state is not RunState.STOPPED
         firings = self._stop_reasons.latest_firings() if has_crashed else {}
         firings |= {each.instrument: each.reason for each in self._booking.firings}
-        return {self._symbols[at]: reason for at, reason in firings.items() if self._symbols[at] in symbols}
+        return {self.symbols[at]: reason for at, reason in firings.items() if self.symbols[at] in symbols}
 
     def open_stops(self, symbols: Collection[str]) -> list[OpenStop]:
         """Return the stop orders in `symbols` that are not known to have ended."""
@@ -406,7 +406,7 @@ class FinalBooks:
     def _open_stop(self, request: OrderRequest) -> OpenStop:
         at = request.instrument
         return OpenStop(
-            symbol=self._symbols[at],
+            symbol=self.symbols[at],
             amount=request.quantity_lots * self.scale.lots[at].step,
             trigger=request.trigger_ticks * self.scale.ticks[at].step,
             reason=self._stop_reasons.reason_of(request.client_order_id, at),
@@ -448,7 +448,7 @@ class FinalBooks:
 
     def positions(self) -> dict[str, Position]:
         """Return, by symbol, the open positions, and the signals, stops and last exits of the other symbols."""
-        found = {symbol: self._position(at) for at, symbol in enumerate(self._symbols)}
+        found = {symbol: self._position(at) for at, symbol in enumerate(self.symbols)}
         return {
             symbol: each
             for symbol, each in found.items()
@@ -458,7 +458,7 @@ class FinalBooks:
     def kept(self) -> dict[str, Decimal]:
         """Return, by symbol, what the owner keeps aside. It is empty if that is not on record, or without `keep`."""
         exact = {at: lots + self.fractions.fraction_lots(at) for at, lots in self._kept_lots.items()}
-        return {self._symbols[at]: lots * self.scale.lots[at].step for at, lots in exact.items()}
+        return {self.symbols[at]: lots * self.scale.lots[at].step for at, lots in exact.items()}
 
     @property
     def remembered(self) -> RememberedValues:
@@ -469,10 +469,6 @@ class FinalBooks:
         """The closing time of the bar that has set `remembered`; 0 on a recording, or if this session has set none."""
         step = self.remembered.step
         return 0 if self._market is None or step < 0 else self._market.closing_ms(step)
-
-    @property
-    def symbols(self) -> tuple[str, ...]:
-        return tuple(self._symbols)
 
     def _position(self, at: int) -> Position:
         state = self._state
@@ -501,16 +497,16 @@ class FinalBooks:
 
     def is_flat(self, symbol: str) -> bool:
         """Return whether the session holds nothing of a symbol, or only the dust of an earlier position."""
-        return self._state.is_flat(self._symbols.index(symbol))
+        return self._state.is_flat(self.symbols.index(symbol))
 
     def trades(self) -> dict[str, AccountedTrades]:
         """Return the account's trades that these books have, for each symbol in which that is known."""
-        found = {symbol: self._trades(at) for at, symbol in enumerate(self._symbols)}
+        found = {symbol: self._trades(at) for at, symbol in enumerate(self.symbols)}
         return {symbol: each for symbol, each in found.items() if each is not None}
 
     def _trades(self, at: int) -> AccountedTrades | None:
         state = self._state
-        inherited = self._takeover.trades.get(self._symbols[at])
+        inherited = self._takeover.trades.get(self.symbols[at])
         # A trade by hand may precede the session's last fill, but not one that was there when the books last matched.
         own = 0
         if self._balanced_at:
@@ -541,7 +537,7 @@ class FinalBooks:
         try:
             result = self._day_books.result(
                 self._state.portfolio,
-                marks={at: self._mark(at) for at in range(len(self._symbols))},
+                marks={at: self._mark(at) for at in range(len(self.symbols))},
                 closes_at=self._closes_at,
                 inherited_quanta=opening.day_equity_quanta if is_inherited else 0,
                 quantum=self.scale.quantum.step,
@@ -561,11 +557,11 @@ class FinalBooks:
     def _closes_at(self, step: int) -> dict[int, int]:
         """Return the known closes in ticks at `step`, or at the session's start if that was later."""
         if step < 0 or self._market is None or self._state.live_bars is None:
-            return {at: self._close_before_start(at) for at in range(len(self._symbols))}
+            return {at: self._close_before_start(at) for at in range(len(self.symbols))}
         bars = self._state.live_bars.rows()
         bars = bars[(bars["step"] == step) & ~is_absent(bars)]
         closes = dict(zip(bars["instrument"].tolist(), bars["close"].tolist(), strict=True))
-        if len(closes) < len(self._symbols):
+        if len(closes) < len(self.symbols):
             with contextlib.suppress(OSError, IndexError):
                 prices = self._recorded_closes[step - self._first_recorded_step] / self._data.spec.tick_sizes
                 return {at: round(ticks) for at, ticks in enumerate(prices.tolist()) if ticks} | closes
@@ -580,7 +576,7 @@ class FinalBooks:
     def _recorded_closes(self) -> NDArray[np.float64]:
         """The closes of `day`, from that of its midnight on; 0 until an instrument has a known bar."""
         assert self._market is not None
-        unknown = np.zeros(len(self._symbols))
+        unknown = np.zeros(len(self.symbols))
         return read_closes(self.session.directory / NAME, self._market, unknown, self._first_recorded_step).prices
 
     def restriction(self) -> Restriction:
@@ -613,7 +609,7 @@ class FinalBooks:
 
     def _closed_by(self, change: TradingChange | None) -> tuple[str, ...]:
         closing = () if change is None else change.closing
-        return tuple(symbol for at, symbol in enumerate(self._symbols) if at in closing)
+        return tuple(symbol for at, symbol in enumerate(self.symbols) if at in closing)
 
 
 def _last_steps(state: SwarmState, unmarked: Iterable[Unmarked]) -> list[int]:

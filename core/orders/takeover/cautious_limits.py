@@ -24,7 +24,3 @@ def keeps_cautious_limits(settings: Settings, predecessors: Iterable[Settings]) 
     """Return whether a new session must have cautious limits, although its `settings` do not ask for them."""
     is_default = bool(settings.strategy) and "default_limits" not in settings.model_fields_set
     return is_default and any(map(has_cautious_strategy, predecessors))
-
-
-def with_cautious_limits(settings: Settings) -> Settings:
-    return settings.model_copy(update={"default_limits": "cautious"})

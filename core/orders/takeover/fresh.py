@@ -9,7 +9,7 @@ from decimal import Decimal
 from core.exchanges.connectors.preflight import ExchangeView
 from core.model.market.symbols import plain_symbol
 from core.model.state.signed_changes import TradingState
-from core.orders.takeover.inheritance import UNREPEATABLE, Legacy, figure
+from core.orders.takeover.inheritance import UNREPEATABLE, Legacy, figure, is_sellable
 from core.orders.takeover.predecessors import Predecessors
 from core.session.store import SessionError
 from core.session.store.takeover import Cession
@@ -52,8 +52,6 @@ def _held(legacy: Legacy, view: ExchangeView, overtaken: Collection[str]) -> lis
         in_account = view.holding(rules.base) - legacy.kept.get(symbol, Decimal(0))
         side = -1 if position.amount < 0 else 1
         amount = min(side * position.amount, side * in_account)
-        is_worth_enough = not price or amount * price >= rules.notional.least
-        is_closable = amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough
-        if is_closable or any(stop.symbol == symbol for stop in legacy.stops):
+        if is_sellable(rules, amount, price) or any(stop.symbol == symbol for stop in legacy.stops):
             held.append(f"{figure(position.amount)} {rules.symbol}")
     return held

@@ -16,13 +16,14 @@ from msgspec.structs import replace
 
 from core.exchanges.connectors.preflight import ExchangeView, Holding, starting_settings, usable_cash, usable_holdings
 from core.market.live.live_market import Continuation
+from core.model.market.symbol_rules import SymbolRules
 from core.model.market.symbols import plain_symbol
 from core.model.records import Severity
 from core.model.state.remembered import RememberedValues
 from core.model.state.signed_changes import STRICTNESS, TradingState
 from core.model.text.formats import amount_decimals, format_amount
 from core.orders.takeover.books import Restriction
-from core.orders.takeover.cautious_limits import KEPT_NOTICE, keeps_cautious_limits, with_cautious_limits
+from core.orders.takeover.cautious_limits import KEPT_NOTICE, keeps_cautious_limits
 from core.orders.takeover.controls import Controls
 from core.orders.takeover.day_books import DayResult
 from core.orders.takeover.doubts import OpenDoubt
@@ -86,6 +87,12 @@ def figure(number: Decimal) -> str:
     return f"{Decimal(f'{number:.10g}').normalize():,f}"
 
 
+def is_sellable(rules: SymbolRules, amount: Decimal, price: Decimal) -> bool:
+    """Return whether the exchange would accept an order for `amount`. `price` is 0 if it is unknown."""
+    is_worth_enough = not price or amount * price >= rules.notional.least
+    return amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough
+
+
 def merged(first: Position | None, second: Position) -> Position:
     """Add up two positions in one symbol. The larger one decides the state of the stops."""
     if first is None:
@@ -103,6 +110,7 @@ class Inheritance:
 
     stated_cash: Decimal | None = None
     """The value of `Takeover.stated_cash`."""
+    _takes_shorts = False
 
     def __init__(self, settings: Settings, view: ExchangeView, legacies: Sequence[Legacy]) -> None:
         """Take the legacies, last active first. Raises ConfigError if the session cannot start with `settings`."""
@@ -121,7 +129,7 @@ class Inheritance:
         limited = [each for each in legacies if each.capital]
         self._funded = [each for each in limited if each.cash is not None] or limited[:1]
         if keeps_cautious_limits(settings, (each.controls.settings for each in legacies if each.controls)):
-            settings = with_cautious_limits(settings)
+            settings = settings.model_copy(update={"default_limits": "cautious"})
             self.warn(KEPT_NOTICE)
         self.settings = self._with_capital(settings)
         self.grant = self._funded[0].grant if self._funded and self.settings.capital else ""
@@ -170,13 +178,9 @@ class Inheritance:
     @property
     def why_no_stops(self) -> str:
         """Why the new session cannot keep an inherited stop; empty if it can."""
-        if not self._has_one_strategy:
+        if len(strategy_sources(self.settings.strategy)) != 1:
             return "stops need a session with exactly one strategy of your own"
         return ""
-
-    @property
-    def _has_one_strategy(self) -> bool:
-        return len(strategy_sources(self.settings.strategy)) == 1
 
     def only_reduce(self) -> None:
         """Forbid the new session to open positions. An inherited halt or `flatten` stays in force."""
@@ -201,11 +205,7 @@ class Inheritance:
         return self._rules[symbol].has_stop_orders
 
     def is_sellable(self, symbol: str, amount: Decimal) -> bool:
-        """Return whether the exchange would accept an order for `amount`."""
-        rules = self._rules[symbol]
-        price = self._prices[symbol]
-        is_worth_enough = not price or amount * price >= rules.notional.least
-        return amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough
+        return is_sellable(self._rules[symbol], amount, self._prices[symbol])
 
     def _with_capital(self, settings: Settings) -> Settings:
         """Return `settings` with the earlier sessions' `capital`, unless the user has set it."""
@@ -285,16 +285,12 @@ class Inheritance:
                 return
         elif position.stop:
             outcome = "and stays flat until its signal changes"
-            if not self._has_one_strategy:
+            if self.why_no_stops:
                 outcome = "but this session has no stops, and may buy it again"
             self.note(f"{symbol} was stopped out in session {legacy.name}, {outcome}")
         self.positions[symbol] = merged(self.positions.get(symbol), position)
         if not legacy.capital:
             self._cost_without_cash += position.amount * position.entry_price
-
-    @property
-    def _takes_shorts(self) -> bool:
-        return False
 
     def _adopted(self, symbol: str) -> Decimal:
         """Return the account's holding if the session trades it, and no earlier books have done so; otherwise 0."""

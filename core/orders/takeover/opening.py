@@ -17,13 +17,7 @@ from core.model.state.due_order import DueOrder
 from core.model.state.due_targets import exit_row
 from core.model.state.last_exits import exit_rows
 from core.model.state.position_tracks import Tracks
-from core.model.state.signed_changes import (
-    TradingState,
-    encode_change,
-    sign_flatten,
-    sign_limits,
-    sign_trading,
-)
+from core.model.state.signed_changes import TradingState, encode_change, sign_flatten, sign_limits, sign_trading
 from core.model.stops import levels_of
 from core.model.text.formats import amount_decimals, format_amount
 from core.orders.takeover.adoption import adopted_orders, stop_text
@@ -33,6 +27,7 @@ from core.orders.takeover.day_books import carried_loss
 from core.orders.takeover.inheritance import Inheritance, figure
 from core.orders.takeover.positions import PositionConverter
 from core.orders.takeover.remembered import carry_values
+from core.orders.takeover.stop_books import amounts_of
 from core.session.genesis import starting_limits, starting_portfolio
 from core.session.store import OPERATOR_ID, Session
 from core.session.store.market import live_market, market_data
@@ -121,7 +116,7 @@ class Conversion:
         shortfalls = []
         last_exits = {}
         for at, position in self._positions.items():
-            kept = self._supported(position)
+            kept = replace(position, distances=None) if self._inheritance.why_no_stops else position
             tracks = tracks.replaced([at], self._converter.to_tracks(at, kept))
             if at in held and position.stop:
                 sale = self._exit(at, self._portfolio.positions.item(at) * self._scale.lots[at].step, position.stop)
@@ -213,12 +208,6 @@ class Conversion:
             if self._portfolio.positions.item(at) and self._inheritance.is_sellable(self._symbols[at], abs(each.amount))
         }
 
-    def _supported(self, position: Position) -> Position:
-        """Return the position without what this session's strategies or rules cannot have."""
-        if self._inheritance.why_no_stops:
-            position = replace(position, distances=None)
-        return position
-
     def _announce_sale(self, sale: DueOrder) -> None:
         amount = figure(sale.lots * self._scale.lots[sale.instrument].step)
         when = "at once" if self._sells_at_once else "at its first close, if its strategy has stops"
@@ -253,13 +242,10 @@ class Conversion:
         should_rest = position.distances.has_stop_within_bar and inheritance.has_stop_orders(symbol)
         if inheritance.why_no_stops:
             inheritance.warn(f"{symbol} loses {exits}: {inheritance.why_no_stops}")
-        elif should_rest and at not in self._resting_triggers():
+        elif should_rest and symbol not in amounts_of(inheritance.stops):
             inheritance.warn(f"{symbol} keeps {exits}, but no order for it rests at the exchange now")
         else:
             inheritance.note(f"{symbol} keeps {exits}, even if the strategy states none; math.inf removes an exit")
-
-    def _resting_triggers(self) -> dict[int, int]:
-        return {request.instrument: request.trigger_ticks for request, _ in self._stops.orders.values()}
 
     def _trading_change(self) -> bytes:
         restriction = self._inheritance.restriction

@@ -173,7 +173,7 @@ class OrderLookup:
             elif update.state not in FINAL:
                 if not request.trigger_ticks:
                     connector.cancel(request, lambda answer: None)
-                elif _is_untouched(update):
+                elif update.state is OrderState.ACCEPTED and not update.cumulative_quantity:
                     if 0 < update.stop_lots < request.quantity_lots:  # The gateway has reduced it before a sale.
                         self._books.open_orders[request.client_order_id] = replace(
                             request, quantity_lots=update.stop_lots
@@ -191,7 +191,3 @@ class OrderLookup:
             self._books.end_stop(request, update)
         elif update is not None:
             self._books.end_order(request, update)
-
-
-def _is_untouched(update: VenueUpdate | None) -> bool:
-    return update is not None and update.state is OrderState.ACCEPTED and not update.cumulative_quantity

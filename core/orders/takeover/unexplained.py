@@ -22,7 +22,7 @@ from core.model.market.symbols import plain_symbol
 from core.orders.accounting.orders.sources import order_sources
 from core.orders.gateway.storage.rows import order_of
 from core.orders.takeover.books import read_books
-from core.orders.takeover.inheritance import figure
+from core.orders.takeover.inheritance import figure, is_sellable
 from core.session.home import sessions_root
 from core.session.registry.swarms import Activity, KnownSwarm
 from core.session.settings import ConfigError, Settings
@@ -92,9 +92,8 @@ def find_unexplained(settings: Settings, view: ExchangeView, swarms: Sequence[Kn
 def _describe(orders: Sequence[BotOrder], rules: SymbolRules, *, price: Decimal, in_account: Decimal) -> str:
     """Describe the position and the open orders that `orders` have left; empty if there are none."""
     amount = min(net_purchases(orders), in_account)
-    is_worth_enough = not price or amount * price >= rules.notional.least
     parts = []
-    if amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough:
+    if is_sellable(rules, amount, price):
         parts.append(f"a purchase of {figure(amount)}")
     if count := sum(each.is_open for each in orders):
         parts.append(f"{count} open orders" if count > 1 else "an open order")

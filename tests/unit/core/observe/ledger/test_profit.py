@@ -52,7 +52,6 @@ def test_only_steps_that_both_traded_count() -> None:
 
 def test_figures_are_as_users_of_other_reports_know_them() -> None:
     earned = curve(np.array([10_000.0, -20_200.0, 9_898.0]))
-    assert earned.returns == pytest.approx([0.01, -0.02, 0.01])
     assert earned.drawdown.max() == pytest.approx(0.02)
     assert earned.sharpe_ratio == pytest.approx(0.0, abs=1e-6)
     assert earned.time_in_market == 0.0
