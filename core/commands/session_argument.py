@@ -143,9 +143,9 @@ def session_and_changes(arguments: argparse.Namespace) -> tuple[Session, list[st
     return running_session(directory), changes
 
 
-def default_session(*, programs: bool = False) -> Session | None:
+def default_session() -> Session | None:
     """Return the first of `ranked_sessions`, including bots outside the home directory. Raises SessionError."""
-    return next(iter(_candidates(programs=programs)), None)
+    return next(iter(_candidates(programs=False)), None)
 
 
 def _candidates(*, programs: bool) -> list[Session]:
@@ -169,7 +169,7 @@ def newest_session(directory: Path | None, console: Console, *, programs: bool =
     found = _candidates(programs=programs)
     if not found:
         raise SessionError(f"there is no session in {sessions_root()}; give the path of a session directory")
-    text = f"session {_argument(found[0])}{_passed_over(found[0], found[1:])}"
+    text = f"session {found[0].argument}{_passed_over(found[0], found[1:])}"
     remarks(console).print(plain(text), style="dim", markup=False, soft_wrap=True)
     return found[0]
 
@@ -180,7 +180,7 @@ def bot_chain(session: Session, console: Console) -> list[Session]:
 
     chain = chain_from(session)
     if len(chain) > 1:
-        text = f"using session {_argument(chain[-1])}, which continues {_argument(session)}"
+        text = f"using session {chain[-1].argument}, which continues {session.argument}"
         remarks(console).print(plain(text), markup=False, soft_wrap=True)
     return chain
 
@@ -194,7 +194,7 @@ def _passed_over(chosen: Session, others: list[Session]) -> str:
     bots = [each for each in current if is_bot(each)]
     started_ns = _started_ns(chosen)
     later = [each for each in current if each not in bots and (is_active(each) or _started_ns(each) > started_ns)]
-    named = [f"the bot {_argument(each)}" for each in bots[:RIVALS_NAMED]] + [_argument(each) for each in later[:1]]
+    named = [f"the bot {each.argument}" for each in bots[:RIVALS_NAMED]] + [each.argument for each in later[:1]]
     if not named:
         return ""
     market = (read_request(chosen) or {}).get("market")
@@ -205,12 +205,6 @@ def _passed_over(chosen: Session, others: list[Session]) -> str:
 def _started_ns(session: Session) -> int:
     status = session.read_swarm()
     return 0 if status is None else status.started_ns
-
-
-def _argument(session: Session) -> str:
-    """Return the SESSION argument that selects the session."""
-    directory = session.directory
-    return shlex.quote(directory.name if directory.parent == sessions_root() else str(directory))
 
 
 def recording_to_open(path: Path | None, console: Console) -> Path:

@@ -18,8 +18,8 @@ from core.model.protection import Cover, Protection, StopCause, StopCheck, check
 from core.model.text.masking import mask_text, mask_values
 from core.model.text.plain_text import plain
 from core.session.registry.account import stored_account
-from core.session.store import JSON_BYTES_MAX, Session
-from net.bounded import read_bytes
+from core.session.store import Session
+from core.session.store.directory import read_if_intact
 from net.storage.files import replace_file
 
 REFRESH_NS: Final = 60 * 10**9
@@ -113,10 +113,7 @@ class HoldingsFile:
 
 def read_holdings(session: Session) -> Holdings | None:
     """Return what a gateway on this host stored last; None if that is unknown, as for a session of 1.0."""
-    try:
-        return msgspec.json.decode(read_bytes(session.directory / _FILE, JSON_BYTES_MAX, "the holdings"), type=Holdings)
-    except (OSError, ValueError, msgspec.DecodeError):
-        return None
+    return read_if_intact(session.directory / _FILE, Holdings)
 
 
 def describe_left(session: Session, since_ns: int | None = None, *, is_stopped: bool = True) -> list[str]:

@@ -6,7 +6,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 from core.commands.launch.forking import can_fork
-from core.session.process.process_care import request_batch_scheduling
+from core.session.process.process_care import give_way
 from net.transport.loopback import family_of, loopback
 from net.transport.settings import TransportSettings
 from net.transport.socket_tuning import set_buffers, set_no_delay
@@ -17,7 +17,7 @@ def describe_tuning() -> str:
     missing = []
     # The policy belongs to the calling thread, so the other checks are not affected.
     with ThreadPoolExecutor(1) as thread:
-        if not thread.submit(request_batch_scheduling).result():
+        if not thread.submit(give_way).result():
             missing.append("no batch scheduling, so the monitor and the recorder may preempt a node")
     if not can_fork():
         missing.append("no pidfd, so a swarm starts more slowly")

@@ -36,10 +36,11 @@ from core.session.hosts.strategy_files import FOLDER, hashes_in, read_deployed, 
 from core.session.process.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.session.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
 from core.session.store import Session, SessionError, machine
+from core.session.store.takeover import sync_tree
 from core.session.store.use import is_in_use
 from core.session.trust import session_actions
 from net.identity import Identity, Roster, parse_address
-from net.storage.files import replace_file, sync_file, sync_folder
+from net.storage.files import replace_file, sync_folder
 from net.transport.loopback import family_of, host_port, is_loopback
 from net.transport.roster.chain import RosterChain
 
@@ -326,16 +327,11 @@ def _create(
     session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
     _store_members(session, invitation)
     write_settings(settings, session.settings_file)
-    for path in (session.directory.parent, session.directory, *session.directory.rglob("*")):
-        (sync_folder if path.is_dir() else _sync)(path)
+    sync_tree(session.directory)
+    sync_folder(session.directory.parent)
     for action in session_actions(session, settings, invitation.chain().roster):
         say(f"members of this swarm {action.text}")
     session.mark_trusted()
-
-
-def _sync(file: Path) -> None:
-    with file.open("rb") as opened:
-        sync_file(opened.fileno())
 
 
 def _checked(settings: Settings, invitation: Invitation, role: str, say: Callable[[str], None]) -> Settings:

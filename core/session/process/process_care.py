@@ -130,18 +130,13 @@ async def release_free_memory_forever() -> None:
         release_free_memory()
 
 
-def give_way() -> None:
+def give_way() -> bool:
     """Stop this process from preempting others. Meant for processes that only observe; call it before starting threads.
 
     When it wakes, the process waits for an idle core or the scheduler's next tick (a few milliseconds), but keeps its
     share of CPU time. This is Linux's SCHED_BATCH (sched(7)), which needs no privilege and is inherited by threads and
-    child processes. Where the policy is missing or refused, the call does nothing; `tradetui doctor` reports that.
+    child processes. Where the policy is missing or refused, the result is False; `tradetui doctor` reports that.
     """
-    request_batch_scheduling()
-
-
-def request_batch_scheduling() -> bool:
-    """Set the calling thread's scheduling policy to SCHED_BATCH, and return whether that worked."""
     if not hasattr(os, "SCHED_BATCH"):
         return False
     try:

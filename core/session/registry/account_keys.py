@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import hashlib
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
 from core.session.home import home_directory
 from core.session.registry.account import Account
-from net.bounded import read_bytes
+from core.session.store.directory import read_if_intact
 from net.storage.files import PRIVATE, replace_file
-
-_FILE_BYTES_MAX: Final = 1_024
 
 
 class _Identity(msgspec.Struct, frozen=True):
@@ -73,10 +70,7 @@ def _assign(account: Account, identity: _Identity) -> None:
 
 
 def _read(file: Path) -> _Identity:
-    try:
-        return msgspec.json.decode(read_bytes(file, _FILE_BYTES_MAX), type=_Identity)
-    except (OSError, ValueError, msgspec.MsgspecError):
-        return _Identity(file.name)
+    return read_if_intact(file, _Identity) or _Identity(file.name)
 
 
 def _file_of(account: Account) -> Path:

@@ -22,7 +22,8 @@ from core.model.records import Severity
 from core.session.home import home_directory, sessions_root
 from core.session.registry.account import UNKNOWN_VENUE, Account, stored_account
 from core.session.store import JSON_BYTES_MAX, Session, SessionError
-from net.bounded import parse_json, read_bytes
+from core.session.store.directory import read_if_intact
+from net.bounded import read_bytes
 from net.storage.files import PRIVATE, replace_file
 
 MISSING_KEPT: Final = 50
@@ -104,7 +105,7 @@ def _stored_entry(session: Session) -> Entry | None:
 
 def carried_entry(session: Session) -> Entry | None:
     """Return the entry that the session's folder has brought along from another path or machine."""
-    entry = _read_entry(session.directory / _OWN_COPY)
+    entry = read_if_intact(session.directory / _OWN_COPY, Entry)
     if entry is None or entry.roster_digest != roster_digest(session):
         return None
     return msgspec.structs.replace(entry, directory=str(session.directory), supervisor_pid=0)
@@ -143,7 +144,7 @@ def read_entries() -> list[Entry]:
     """Return the latest readable entry of each directory, in no particular order."""
     stored = []
     with contextlib.suppress(OSError):
-        stored = [_read_entry(file) for file in index_folder().glob("*.json")]
+        stored = [read_if_intact(file, Entry) for file in index_folder().glob("*.json")]
     entries = sorted((_at_home(each) for each in stored if each is not None), key=lambda each: each.started_ns)
     return list({entry.directory: entry for entry in entries}.values())
 
@@ -154,13 +155,6 @@ def _at_home(entry: Entry) -> Entry:
     if str(here) == entry.directory or not entry.roster_digest or roster_digest(Session(here)) != entry.roster_digest:
         return entry
     return msgspec.structs.replace(entry, directory=str(here.resolve()))
-
-
-def _read_entry(file: Path) -> Entry | None:
-    try:
-        return msgspec.convert(parse_json(read_bytes(file, JSON_BYTES_MAX)), Entry)
-    except (OSError, ValueError, msgspec.ValidationError):
-        return None
 
 
 def _prune() -> None:

@@ -11,10 +11,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-import platformdirs
 import psutil
 
-from core.session.home import home_directory
+from core.session.home import default_home, home_directory
 
 _LAUNCH_PACKAGE: Final = "core.commands.launch"
 _SUPERVISOR_MODULES: Final = ("processes", "early_supervisor", "supervisor")
@@ -80,7 +79,7 @@ def _shares_home(process: psutil.Process, directory: Path) -> bool:
     environment = process.environ()
     home = environment.get("TRADETUI_HOME")
     if not home:
-        is_default = home_directory() == platformdirs.user_state_path("tradetui").resolve()
+        is_default = home_directory() == default_home().resolve()
         return is_default and environment.get("HOME") == os.environ.get("HOME")
     if not os.path.isabs(home):
         if directory.is_relative_to(home_directory()):  # A node may have changed its working directory.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -71,8 +70,7 @@ class KnownSwarm:
     @property
     def name(self) -> str:
         """The SESSION argument that selects this swarm, quoted for a shell."""
-        directory = self.session.directory
-        return shlex.quote(directory.name if self.is_in_home else str(directory))
+        return self.session.argument
 
 
 def known_swarms() -> list[KnownSwarm]:

@@ -9,8 +9,7 @@ from typing import Final
 import msgspec
 
 from core.model.phase import RunState
-from core.session.store.directory import Session
-from net.bounded import MIB, read_bytes
+from core.session.store.directory import Session, read_if_intact
 from net.storage.files import replace_file
 
 _FILE: Final = "end.json"
@@ -43,12 +42,9 @@ def record_end(session: Session, cause: str = "") -> None:
 
 def read_end(session: Session) -> EndRecord | None:
     """Return the record about the current or last run; None if there is none."""
-    try:
-        record = msgspec.json.decode(read_bytes(session.directory / _FILE, MIB, "the end of a run"), type=EndRecord)
-    except (OSError, ValueError, msgspec.DecodeError):
-        return None
+    record = read_if_intact(session.directory / _FILE, EndRecord)
     status = session.read_swarm()
-    return record if status is not None and status.started_ns == record.started_ns else None
+    return record if record and status and status.started_ns == record.started_ns else None
 
 
 def last_ending(session: Session) -> tuple[Ending, str]:

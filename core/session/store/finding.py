@@ -98,11 +98,11 @@ def is_active(session: Session) -> bool:
 
 def is_bot(session: Session) -> bool:
     """Return whether the session has an account that outlasts it: at an exchange, or on paper with live prices."""
-    from core.session.store.request import read_request  # Imported late: `kill` must not wait for pydantic.
+    from core.session.store.request import has_request  # Imported late: `kill` must not wait for pydantic.
 
     if session.is_program:
         return False
-    if read_request(session) is not None or _is_at_exchange(session):
+    if has_request(session) or _is_at_exchange(session):
         return True
     with contextlib.suppress(ConfigError, SessionError, NewerFormatError):
         settings = session.settings()

@@ -8,13 +8,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from core.model.errors import NewerFormatError, SessionError
 from core.session.home import sessions_root
-from core.session.store.directory import JSON_BYTES_MAX, Session
+from core.session.store.directory import Session, read_if_intact
 from core.session.store.takeover import Cession, Claim, read_handed_over, read_takeover
-from net.bounded import parse_json, read_bytes
 from net.storage.files import replace_file
 
 _FILE: Final = "earlier-sessions.json"
@@ -62,10 +59,7 @@ def _successor(earlier: Session) -> Session | None:
 
 
 def _earlier_folders(session: Session) -> list[str]:
-    try:
-        return msgspec.convert(parse_json(read_bytes(session.directory / _FILE, JSON_BYTES_MAX)), list[str])
-    except (OSError, ValueError, msgspec.ValidationError):  # Release 1.0 wrote no such file.
-        return []
+    return read_if_intact(session.directory / _FILE, list[str]) or []  # Release 1.0 wrote no such file.
 
 
 def _claimant(claim: Claim, earlier: Session) -> Session | None:

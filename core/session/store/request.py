@@ -10,14 +10,12 @@ import os
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from core.session.project.project import changed_files
 from core.session.settings import Settings
 from core.session.settings.sources import storable
-from core.session.store.directory import JSON_BYTES_MAX, Session
+from core.session.store.directory import JSON_BYTES_MAX, Session, read_if_intact
 from core.session.strategy_source import strategy_sources
-from net.bounded import parse_json, read_bytes
+from net.bounded import read_bytes
 from net.storage.files import PRIVATE, replace_file
 
 Request = dict[str, bool | int | float | str]
@@ -46,10 +44,7 @@ def has_request(session: Session) -> bool:
 
 def read_request(session: Session) -> Request | None:
     """Return the stored request; None if it is damaged or missing, as in a session of release 0.7."""
-    try:
-        return msgspec.convert(parse_json(read_bytes(session.directory / _FILE, JSON_BYTES_MAX)), Request)
-    except (OSError, ValueError, msgspec.ValidationError):
-        return None
+    return read_if_intact(session.directory / _FILE, Request)
 
 
 def has_other_config(session: Session, config: Path | None) -> bool:

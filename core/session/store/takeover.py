@@ -311,7 +311,7 @@ def pending(session: Session) -> Iterator[None]:
             (session.directory / PENDING).unlink(missing_ok=True)
     # After the commit, only this folder has the positions, so it must survive a power cut.
     for path in set(session.directory.iterdir()) - files_before:
-        _sync_tree(path)
+        sync_tree(path)
     sync_folder(session.directory.parent)
 
 
@@ -349,10 +349,10 @@ def _claim(cession: Cession, takeover: Takeover, *, is_confirmed: bool) -> None:
     _write(cession.session.directory / HANDED_OVER, HandedOver((*others, claim), positions, tuple(orders.values())))
 
 
-def _sync_tree(path: Path) -> None:
+def sync_tree(path: Path) -> None:
     if path.is_dir():
         for child in path.iterdir():
-            _sync_tree(child)
+            sync_tree(child)
         sync_folder(path)
     elif path.is_file():
         with path.open("rb") as file:

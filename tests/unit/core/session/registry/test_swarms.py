@@ -7,6 +7,7 @@ import pytest
 from core.session.process.module_command import KEY_VARIABLE
 from core.session.registry import index
 from core.session.registry.account import account_of
+from core.session.registry.account_keys import same_account
 from core.session.registry.index import index_folder, read_entries, register, register_or_warn
 from core.session.registry.swarms import Activity, active_swarms, known_swarms
 from core.session.settings import Settings
@@ -24,7 +25,7 @@ def test_a_stopped_session_elsewhere_is_known_without_its_key_being_stored(sessi
     register(session)
     (swarm,) = known_swarms()
     assert (swarm.session, swarm.symbols, swarm.activity) == (session, ("AAAUSDT",), Activity.STOPPED)
-    assert swarm.account.is_same(account_of(session.settings(), {}))
+    assert same_account(swarm.account, account_of(session.settings(), {}))
     (file,) = index_folder().iterdir()
     assert "first-key" not in file.read_text()
     assert "the-secret" not in file.read_text()
@@ -36,7 +37,7 @@ def test_a_session_in_the_home_is_known_despite_a_damaged_entry(tmp_path):
     next(index_folder().iterdir()).write_text('{"directory": 7')
     (swarm,) = known_swarms()
     assert swarm.name == "old"
-    assert swarm.account.is_same(account_of(session.settings(), {}))
+    assert same_account(swarm.account, account_of(session.settings(), {}))
 
 
 def test_a_new_session_in_the_same_folder_does_not_inherit_the_entry(session):
