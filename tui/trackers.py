@@ -272,7 +272,7 @@ class Rates:
         self.equity: tuple[float, ...] = ()
         self._asked = self._answered = 0
         self._recovery = StrategyRecovery()
-        self.strategies_silent = self.strategies_mended = False
+        self.strategies_silent = self.strategies_recovered = False
 
     def update(self, snapshot: SwarmSnapshot) -> None:
         # A replay's counters change only with each recorded state, which are about a second apart.
@@ -311,7 +311,7 @@ class Rates:
         if (asked, answered) != (self._asked, self._answered):
             self.strategies_silent = asked > 0 and answered in (0, self._answered)
             self._asked, self._answered = asked, answered
-        self.strategies_mended = self._recovery.update(snapshot)
+        self.strategies_recovered = self._recovery.update(snapshot)
 
 
 class SpanFigures:

@@ -84,7 +84,7 @@ def _session_of(bot: Settings | Session) -> Session | None:
         return bot
     try:
         newest = newest_of_bot(bot)
-    except (ConfigError, SessionError, OSError):
+    except (ConfigError, SessionError, NewerFormatError, OSError):
         return None
     return None if newest is None else newest.session
 

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_number
+from core.market.choices import Wanted
+from core.market.intervals import length_ms
 from core.model.text.plain_text import without_controls
 from core.session.home import sessions_root
 from core.session.process.consoles import remarks
@@ -259,7 +261,6 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
 
 def load_exchange_market(arguments: argparse.Namespace) -> MarketData:
     """Load the data, with lots that the account can trade. Raises MarketDataError and ConfigError."""
-    from core.market.choices import Wanted
     from core.market.load import load_market
 
     data = load_market(arguments.data, reading=arguments.data_reading)
@@ -330,7 +331,6 @@ def _scale(data: MarketData, copies: int) -> MarketScale:
 def _tape(data: MarketData, arguments: argparse.Namespace, clock_ahead_ms: int = 0) -> Tape:
     from core.exchanges.local.clock import unix_ms
     from core.exchanges.local.tape import Pace, Tape
-    from core.market.intervals import length_ms
 
     row = data.layout.first_trading_row if arguments.row is None else arguments.row
     last_row = data.spec.steps_total - 1
@@ -362,7 +362,6 @@ def _settings(arguments: argparse.Namespace, scale: MarketScale, folder: Path) -
         Injection,
         VenueSettings,
     )
-    from core.market.intervals import length_ms
 
     if not 0 <= arguments.older_trades <= OLDER_TRADES_MAX:
         raise ValueError(f"--older-trades {arguments.older_trades}: must be 0 to {OLDER_TRADES_MAX:,}")

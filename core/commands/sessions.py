@@ -12,11 +12,13 @@ from rich.table import Column, Table
 from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import named_session, session_directory
 from core.model.errors import NewerFormatError, SessionError
+from core.model.market.symbols import plain_symbol
 from core.model.text.plain_text import age, plain
 from core.session.home import sessions_root
 from core.session.process.consoles import print_error, remarks
 from core.session.process.output_file import add_json_flag, write_json
 from core.session.settings import ConfigError
+from core.session.strategy_source import strategy_sources
 from net.bounded import shorten
 
 if TYPE_CHECKING:
@@ -123,7 +125,6 @@ def _bot(stored: StoredSession, console: Console) -> tuple[str, str]:
     """Return the strategies and the live market of a session, and its successor's name. Each is empty if unknown."""
     from core.session.store import Session
     from core.session.store.takeover import read_handed_over
-    from core.session.strategy_source import strategy_sources
 
     if not stored.has_live_prices:
         return "", ""
@@ -144,7 +145,6 @@ def _bot(stored: StoredSession, console: Console) -> tuple[str, str]:
 
 def _is_continued(stored: StoredSession) -> bool:
     """Return whether successors hold the books and the ledger of all the session's symbols. Raises SessionError."""
-    from core.model.market.symbols import plain_symbol
     from core.session.store import Session
     from core.session.store.takeover import read_handed_over
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Callable
 
 from rich.console import Console
 
@@ -32,7 +31,7 @@ def confirm_trust(session: Session, agreed: bool, console: Console) -> None:
     lines += [f"  - {action.text}" for action in actions]
     for line in lines:
         console.print(plain(line), soft_wrap=True)
-    if not agreed and not _says_yes(input):
+    if not agreed and not _says_yes():
         raise SessionError(
             f"the session was not trusted, so nothing was started; `tradetui replay {place}` shows the session "
             "without running it"
@@ -45,8 +44,8 @@ def confirm_trust(session: Session, agreed: bool, console: Console) -> None:
         )
 
 
-def _says_yes(ask: Callable[[str], str]) -> bool:
+def _says_yes() -> bool:
     try:
-        return ask("Trust this session and restart it? [y/N] ").strip().lower() in ("y", "yes")
+        return input("Trust this session and restart it? [y/N] ").strip().lower() in ("y", "yes")
     except EOFError:
         return False

@@ -51,7 +51,7 @@ class AlertLines:
             return []
         self._due_s = now_s + LOOK_INTERVAL_S
         shown = alerts(
-            snapshot, now_ns, drift=self._drift.update(snapshot.cycles), mended=self._recovery.update(snapshot)
+            snapshot, now_ns, drift=self._drift.update(snapshot.cycles), recovered=self._recovery.update(snapshot)
         )
         found = {_Key.of(each): each for each in shown}
         self._present = Counter({key: self._present[key] + 1 for key in found})

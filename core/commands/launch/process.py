@@ -24,6 +24,7 @@ from core.commands.launch.host import own_address
 from core.commands.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.exchanges.connectors.live_venue import needs_leave, refuse_without_leave
 from core.model.errors import NewerFormatError
+from core.model.market.errors import MarketDataError
 from core.model.records import Severity
 from core.model.text.plain_text import write_plain_errors
 from core.session.hosts.admission import admitted, stop_when_displaced
@@ -236,8 +237,6 @@ def is_damage(error: BaseException) -> bool:
 
 def needs_repair(error: BaseException) -> bool:
     """Return whether a process that ended with `error` would fail in the same way at every restart."""
-    from core.model.market.errors import MarketDataError
-
     lasting = (ConfigError, IdentityError, MarketDataError, NewerFormatError, SessionError)
     return is_damage(error) or isinstance(error, lasting)
 

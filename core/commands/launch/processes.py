@@ -25,7 +25,7 @@ from core.session.process.process_care import end_at_once, release_free_memory, 
 from core.session.store import Session
 
 
-def main(packed_market: bytes = b"") -> None:
+def run(packed_market: bytes = b"") -> NoReturn:
     """Run the supervisor. Forked processes also continue here, and run their node, gateway, venue or recorder.
 
     For `packed_market`, see `core.commands.launch.market_handover`.
@@ -41,10 +41,6 @@ def main(packed_market: bytes = b"") -> None:
     else:
         os.environ.update(read_keys(key_pipe))  # only now, so that no forked process has a copy
         supervisor.main(directory, owned="--owned" in sys.argv[2:], forking=begun)
-
-
-def run(packed_market: bytes = b"") -> NoReturn:
-    main(packed_market)
     end_at_once()
 
 

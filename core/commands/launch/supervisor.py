@@ -125,8 +125,13 @@ class Child:
             if self.is_stopping and self.process:  # A node waits for the shutdown of its model processes.
                 used_s += children_processor_s(self.process.pid)
         if used_s != self.processor_s or used_s < 0.0:
-            self.processor_s, self.moved = used_s, time.monotonic()
+            self.processor_s = used_s
+            self.moved = time.monotonic()
         return time.monotonic() - self.moved
+
+    def forget_failure(self) -> None:
+        self.failure = ""
+        self.quick_deaths = 0
 
     def row(self) -> ProcessState:
         pid = self.process.pid if self.process else 0
@@ -174,7 +179,7 @@ class Supervisor:
         if not self._ready or self._stopping.is_set():
             return
         wanted = {name for name in host_processes(self._session, self._settings) if name.startswith("node")}
-        for child in [child for child in self._children if child.name.startswith("node") and child.name not in wanted]:
+        for child in [child for child in self._group("node") if child.name not in wanted]:
             self._children.remove(child)
             end = asyncio.create_task(self._end(child, self._watchers.pop(child.name, None), STOP_GRACE_S))
             self._leaving = [(name, task) for name, task in self._leaving if not task.done()] + [(child.name, end)]
@@ -183,7 +188,7 @@ class Supervisor:
             self._children.append(Child(name))
             self._watch(self._children[-1:])
         for child in [child for child in self._children if child.name in wanted and child.failure]:
-            child.failure, child.quick_deaths = "", 0
+            child.forget_failure()
             child.is_retry_due.set()
         self._say_health()
 
@@ -236,8 +241,8 @@ class Supervisor:
                 self._say_health()
                 took = ", ".join(f"{name} {at - before:.2f} s" for (_, before), (name, at) in itertools.pairwise(times))
                 self._session.add_event(Severity.INFO, "supervisor", f"started: {took}")
-                self._watch([child for child in self._children if child.name == "recorder"])
-                if any(child.name.startswith("node") for child in self._children):
+                self._watch(self._group("recorder"))
+                if self._group("node"):
                     # The compiler takes a whole core, so it starts last.
                     compiler = asyncio.create_task(self._compile_kernels())
             await self._stopping.wait()
@@ -399,7 +404,7 @@ class Supervisor:
             if needs_repair and await self._rebuild(child):
                 needs_repair = False
                 if child.failure:  # A quorum has returned since the node was left out.
-                    child.failure, child.quick_deaths = "", 0
+                    child.forget_failure()
             if needs_repair or child.quick_deaths >= QUICK_DEATHS_MAX:
                 await self._leave_out(child, cause)
                 child.restarts += 1
@@ -417,7 +422,8 @@ class Supervisor:
             if child.name.startswith("node"):
                 text += "; if it cannot be repaired, `tradetui members add` replaces it"
             self._session.add_event(Severity.ERROR, "supervisor", text)
-        child.state, child.failure = "stopped", failure
+        child.state = "stopped"
+        child.failure = failure
         self._say_health()
         child.is_retry_due.clear()
         if child.name == "recorder" and not child.retries:  # A recorder that is killed cannot report that itself.
@@ -487,7 +493,8 @@ class Supervisor:
                 env=environment_of(child.name),
             )
         child.started = time.monotonic()
-        child.state, child.cause = "starting", ""
+        child.state = "starting"
+        child.cause = ""
         child.is_damaged = False
         if is_watched(child.name):
             child.hang_watch = HangWatch(child.process.pid, allowance_s(child.name, self._settings))
@@ -534,18 +541,16 @@ class Supervisor:
         have ended, and then the recorder and the venue.
         """
         self._say(self._failure or "stopping")
-        by_name = {child.name: child for child in self._children}
-        if "recorder" in by_name:
-            await self._until_back(by_name["recorder"], RECORDER_BACK_S)
-        gateways = [child for child in self._children if child.name.startswith("gateway")]
+        for recorder in self._group("recorder"):
+            await self._until_back(recorder, RECORDER_BACK_S)
+        gateways = self._group("gateway")
         if gateways and not any(child.state == "running" for child in gateways):
             await self._until_back(gateways[0], GATEWAY_BACK_S)
             if self._ready and gateways[0].state == "running":
                 await asyncio.sleep(APPOINTMENT_S)
-        nodes = [child for child in self._children if child.name.startswith("node")]
-        await asyncio.gather(self._stop_stage(nodes), *(task for _, task in self._leaving))
+        await asyncio.gather(self._stop_stage(self._group("node")), *(task for _, task in self._leaving))
         await self._stop_stage(gateways, self._settings.gateway_drain_s)
-        await self._stop_stage([by_name[name] for name in ("recorder", "venue") if name in by_name])
+        await self._stop_stage(self._group("recorder") + self._group("venue"))
         take_leave_away(self._session)
         self._session.add_event(Severity.INFO, "supervisor", "stopped")
         self._say(self._failure or "stopped")

@@ -91,12 +91,11 @@ def main() -> None:
     from core.commands.launch.run import run_cycles
     from core.session.process.consoles import PlainConsole
     from core.session.process.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
-    from core.session.settings import load_settings
     from core.strategy.trial.patience import Patience
 
     order = json.loads(sys.argv[1])
     _end_with_owner()
-    flags = order["flags"] if "flags" in order else json.loads((Path(order["folder"]) / "flags.json").read_bytes())
+    flags = json.loads((Path(order["folder"]) / "flags.json").read_bytes())
     settings = load_settings(**flags).model_copy(update={"recording_mb_max": 0})
 
     async def work() -> None:

@@ -44,9 +44,6 @@ def run_flatten(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def _connected(session: Session, names: list[str], arguments: argparse.Namespace, console: Console) -> int:
-    def say(text: str) -> None:
-        console.print(text)
-
     def warn_of_replacement(earlier: set[int]) -> None:
         if warning := replacement_warning(client.snapshot(), earlier, instruments):
             remarks(console).print(warning, style="yellow")
@@ -57,15 +54,15 @@ async def _connected(session: Session, names: list[str], arguments: argparse.Nam
         snapshot = client.snapshot()
         instruments = instruments_named(snapshot, names)
         name_swarm(session, console)
-        say(f"to close: {positions_text(snapshot, instruments) or 'no position at present'}")
+        console.print(f"to close: {positions_text(snapshot, instruments) or 'no position at present'}")
         warn_of_replacement(being_closed(snapshot))
         if not arguments.yes and not await _is_confirmed(console):
-            say("nothing was changed")
+            console.print("nothing was changed")
             return 1
         replaced = being_closed(client.snapshot())
-        say(await flatten(client, instruments, arguments.reason or f"flatten, {default_reason()}"))
+        console.print(await flatten(client, instruments, arguments.reason or f"flatten, {default_reason()}"))
         is_flat, lines = await what_remains(client, instruments, arguments.wait)
-        say("\n".join(lines))
+        console.print("\n".join(lines))
         warn_of_replacement(replaced)  # "the positions are closed" must not be the last line
     return 0 if is_flat else 1
 

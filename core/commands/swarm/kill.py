@@ -28,16 +28,18 @@ def run_kill(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.all and arguments.session is not None:
         raise SessionError("nothing was halted: give either --all or a session")
     if arguments.all:
-        halt = kill_all(reason, console, cancels_stops=arguments.cancel_stops)
+        if not (swarms := active_swarms()):
+            raise SessionError(f"no swarm is running with the home directory {home_directory()}, so nothing was halted")
+        halt = _halt_each(swarms, reason, console, cancels_stops=arguments.cancel_stops)
     elif arguments.session is None:
-        halt = kill_default(reason, console, cancels_stops=arguments.cancel_stops)
+        halt = _halt_default(reason, console, cancels_stops=arguments.cancel_stops)
     else:
         named = deleted_session(arguments.session) or running_session(arguments.session)
         halt = _halt(named, reason, console, cancels_stops=arguments.cancel_stops)
     return 0 if asyncio.run(halt) else 1
 
 
-async def kill_default(reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
+async def _halt_default(reason: str, console: Console, *, cancels_stops: bool) -> bool:
     """Halt every swarm at an exchange, or else the newest swarm, and return whether each has halted.
 
     Raises SessionError.
@@ -58,14 +60,6 @@ def _newest_session(console: Console) -> Session:
         return running_session(None)
     remarks(console).print(f"using session {session.directory}", soft_wrap=True)
     return session
-
-
-async def kill_all(reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
-    """Halt all swarms, and return whether each has halted. Raises SessionError if none is running."""
-    swarms = active_swarms()
-    if not swarms:
-        raise SessionError(f"no swarm is running with the home directory {home_directory()}, so nothing was halted")
-    return await _halt_each(swarms, reason, console, cancels_stops=cancels_stops)
 
 
 async def _halt_each(swarms: Sequence[KnownSwarm], reason: str, console: Console, *, cancels_stops: bool) -> bool:

@@ -38,7 +38,11 @@ def confirmed_inheritance(
         return inheritance
     by_name = {each.name: each for each in legacies}
     for name, symbol, amount in inheritance.unconfirmed:
-        if not _is_wanted(f"{figure(amount)} {symbol} from session {name}", console):
+        question = (
+            f"Take over {figure(amount)} {symbol} from session {name}? The swarm may then sell that amount. Answer no "
+            "if you have sold that position by hand, or regard it as your own. [yes/no] "
+        )
+        if not _is_confirmed(question, console):
             by_name[name] = replace(by_name[name], disowned=by_name[name].disowned | {symbol})
     return Inheritance(settings, view, list(by_name.values()))
 
@@ -63,14 +67,6 @@ def keeps_permit(inheritance: Inheritance, cessions: Sequence[Cession], console:
         return True
     inheritance.warn(f"{cause}, so it ends, and the bot does not trade after a reboot; `tradetui permit` signs another")
     return False
-
-
-def _is_wanted(position: str, console: Console) -> bool:
-    question = (
-        f"Take over {position}? The swarm may then sell that amount. Answer no if you have sold that position by "
-        "hand, or regard it as your own. [yes/no] "
-    )
-    return _is_confirmed(question, console)
 
 
 def _is_confirmed(question: str, console: Console) -> bool:

@@ -169,10 +169,12 @@ def quorum(nodes: int, consensus: Consensus) -> int:
     return majority(nodes) if consensus is Consensus.RAFT else byzantine_quorum(nodes)
 
 
-def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
+def alerts(
+    snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, recovered: bool = False
+) -> tuple[Alert, ...]:
     """Return the alerts, worst first. A swarm that is still starting reports only what prevents the start.
 
-    `drift` is the latest drift check. `mended` is True if the user's strategies have recovered from their failures.
+    `drift` is the latest drift check. `recovered` is True if the user's strategies have recovered from their failures.
     """
     if snapshot.program is not None:
         return tuple(_of_program(snapshot, snapshot.program, now_ns))
@@ -230,7 +232,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found += _of_outcomes(unheld_positions(snapshot, overdue_only=True))
     found += _withdrawals(snapshot)
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
-    faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
+    faults = enumerate(strategy_differences(snapshot.nodes) if recovered else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
     found += [Alert(each.severity, each.text, each.kind) for each in fit_alerts(snapshot)]
     found += _plans(snapshot)

@@ -77,10 +77,10 @@ def test_a_start_without_the_bots_folder_is_refused_and_both_remedies_work(
 
             monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "third"))
             shutil.copy(tmp_path / "server/hold.py", tmp_path)
-            anew = await account.repeat(fresh=True)
+            fresh = await account.repeat(fresh=True)
             assert "--fresh leaves a purchase of" in account.printed
-            await account.trade_bars(anew)
-            await account.stop(anew)
+            await account.trade_bars(fresh)
+            await account.stop(fresh)
 
             monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
             with pytest.raises(SessionError, match="replacing any older copy"):

@@ -90,27 +90,17 @@ async def run_experiments(
     end. Even on cancellation or SIGTERM, the toggles are restored and the finished experiments are written to
     `json_file`. Raises SessionError if the swarm fails or on SIGTERM, and ValueError for keys that are not toggles.
     """
-    attending = contextlib.nullcontext() if session is None else Attendance(session).attending()
-    with cancelled_by_sigterm(), attending:
-        return await _run(settings, session, experiments, replicates_max, json_file, console)
-
-
-async def _run(
-    settings: Settings,
-    session: Session | None,
-    experiments: list[str],
-    replicates_max: int | None,
-    json_file: Path | None,
-    console: Console,
-) -> bool:
-    started = None
-    own = session is None
-    if session is None:
-        session = new_session(settings, console=console)
-        started = start_swarm(settings, owned=True, session=session)
-    client = SwarmClient(session, owns_swarm=own)
     states: list[ExperimentState] = []
-    try:
+    async with contextlib.AsyncExitStack() as stack:
+        stack.enter_context(cancelled_by_sigterm())
+        own = session is None
+        if session is None:
+            session = new_session(settings, console=console)
+            stack.push_async_callback(start_swarm(settings, owned=True, session=session).stop)
+        else:
+            stack.enter_context(Attendance(session).attending())
+        client = SwarmClient(session, owns_swarm=own)
+        stack.push_async_callback(client.close)
         await client.connect()
         if not own and session.is_remote():
             await client.must_reach()
@@ -119,19 +109,14 @@ async def _run(
             design_of(client, keys)
         if not own:  # Take control, so that the monitor that had it shows the new controller.
             remarks(console).print(await client.take_control(), style="dim")
-        for keys in experiments:
-            plan = await _plan(client, replicates_max)
-            state = await _one(client, settings, keys, plan, console)
-            states.append(state)
-    finally:
         try:
+            for keys in experiments:
+                plan = await _plan(client, replicates_max)
+                states.append(await _one(client, settings, keys, plan, console))
+        finally:
             if json_file is not None and states:
                 results = [to_dict(state) for state in states]
                 write_json(json_file, {"machine": machine(), "settings": settings.model_dump(), "experiments": results})
-        finally:
-            await client.close()
-            if started is not None:
-                await started.stop()
     return any(state.failure for state in states)
 
 

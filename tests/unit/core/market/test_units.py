@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from core.commands.launch.start import check_data
+from core.commands.launch.start import checked_market
 from core.exchanges.local.exchange import NOTIONAL_QUANTA_MAX, PRICE_TICKS_MAX, QUANTITY_LOTS_MAX
 from core.market.choices import Wanted
 from core.market.load import load_market
@@ -122,13 +122,13 @@ def test_a_capture_has_units_of_each_symbol(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_who_has_too_little_cash_is_told(tmp_path: Path) -> None:
     said: list[str] = []
-    check_data(Settings(data="futures-ticks", starting_cash=10_000), say=said.append)
+    checked_market(Settings(data="futures-ticks", starting_cash=10_000), say=said.append)
     assert said == [
         "futures-ticks: Cash of 10,000.00 allows no small positions at these minimum order costs: ES 1,647.25; raise "
         "starting_cash, or lower lot_sizes"
     ]
     path = closes(BTC=(60_416.14, 2)).write(tmp_path / "btc.csv")
-    check_data(Settings(data=str(path), starting_cash=10_000), say=said.append)
+    checked_market(Settings(data=str(path), starting_cash=10_000), say=said.append)
     assert "minimum order" not in said[-1]
     with pytest.raises(MarketDataError, match="the symbol ETH is not in the market data"):
         load_market(path, wanted=Settings(lot_sizes="ETH=1").wanted_units)

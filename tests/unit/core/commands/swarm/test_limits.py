@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -12,7 +12,7 @@ import pytest
 from nacl.signing import SigningKey
 from rich.console import Console
 
-from core.commands.swarm.limits import changed, known_limits, limit_names, parse_changes, set_limits
+from core.commands.swarm.limits import changed, known_limits, parse_changes, set_limits
 from core.model.proposals import Side, Veto
 from core.model.state.entries import decode, encode_limits_change
 from core.model.state.limits import NO_LIMIT, Limits, limit_in_money
@@ -38,7 +38,7 @@ def test_a_limit_can_be_lifted_and_stays_lifted_through_later_changes() -> None:
     quantum = 1e-7
     lifted = changed(NARROW, parse_changes(["position_notional_max=none"]), quantum)
     assert lifted == replace(NARROW, position_notional_max=NO_LIMIT)
-    reported = {name: limit_in_money(name, getattr(lifted, name), quantum) for name in limit_names()}
+    reported = {name: limit_in_money(name, getattr(lifted, name), quantum) for name in asdict(NARROW)}
     assert known_limits(reported, quantum) == lifted
     with pytest.raises(SessionError, match="short_max_bps is a part of position_notional_max"):
         changed(lifted, {"short_max_bps": 5_000}, quantum)
@@ -141,7 +141,7 @@ def test_changes_are_read_in_money_and_refused_whole() -> None:
     ):
         with pytest.raises(SessionError, match=bad.split("=")[0]):
             parse_changes(["price_band_bps=50", bad])
-    told = {name: getattr(NARROW, name) * (1.0 if name.endswith("_bps") else 0.01) for name in limit_names()}
+    told = {name: getattr(NARROW, name) * (1.0 if name.endswith("_bps") else 0.01) for name in asdict(NARROW)}
     assert known_limits(told, 0.01) == NARROW
     with pytest.raises(SessionError, match="orders_a_day_max: use a later release"):
         known_limits(told | {"orders_a_day_max": 9.0}, 0.01)

@@ -14,7 +14,7 @@ import duckdb
 import numpy as np
 import pytest
 
-from core.commands.launch.start import check_data
+from core.commands.launch.start import checked_market
 from core.market import load
 from core.market.events import MarketData
 from core.market.load import load_market
@@ -336,9 +336,9 @@ def test_what_was_understood_is_said_in_a_paragraph(tmp_path: Path) -> None:
 def test_it_is_said_before_trading_starts(tmp_path: Path) -> None:
     said: list[str] = []
     path = panel().write(tmp_path / "prices.csv")
-    check_data(Settings(data=str(path), data_reading="without=CCC"), say=said.append)
+    checked_market(Settings(data=str(path), data_reading="without=CCC"), say=said.append)
     assert said == [f"{path}: {load_market(path, reading='without=CCC').understood}"]
-    check_data(Settings(), say=said.append)
+    checked_market(Settings(), say=said.append)
     assert len(said) == 1, "a shipped market needs no words"
 
 
