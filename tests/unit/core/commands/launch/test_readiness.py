@@ -26,7 +26,7 @@ DEMO = "https://demo-api.binance.com,wss://demo-stream.binance.com"
 def test_a_binance_sandbox_supplies_its_own_prices(
     monkeypatch: pytest.MonkeyPatch, protocol: str, venue: str, prices: str
 ) -> None:
-    monkeypatch.setattr("core.market.live.opening.open_market", lambda choice, address, *rest, need, after: address)
+    monkeypatch.setattr("core.market.live.opening.open_market", lambda choice, address, *rest, **options: address)
     settings = load_settings(market="binance:BTCUSDT", gateway_protocol=protocol, venue_address=venue)
     assert settings.open_market() == prices
     assert not sandbox_warning(settings)
