@@ -45,10 +45,14 @@ class Signals:
         parameters: Mapping[str, float],
         *,
         is_sampled: bool = False,
+        bars: BarHistory | None = None,
     ) -> None:
-        """Start the strategies. `data` comes from `Period.of`. With `is_sampled`, some calls are kept for `samples`."""
+        """Start the strategies. `data` comes from `Period.of`. With `is_sampled`, some calls are kept for `samples`.
+
+        Runs on the same `data` may share their `bars`.
+        """
         self.data, self._parameters, self._toggles = data, parameters, parse_toggles(settings.toggles)
-        self._bars = BarHistory(data)
+        self._bars = bars or BarHistory(data)
         faults: list[str] = []
         self._faults = faults
         self._cash = settings.starting_cash

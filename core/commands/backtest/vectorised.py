@@ -143,7 +143,8 @@ class _Part:
         self._tables = {name: _last_rows(self._fields.pop(name).T, len(rows)) for name in names}
         """The fields that vary, float64[rows, instruments]."""
         self._largest: dict[str, NDArray[np.float64]] = {}
-        self._first = signals.ensemble.alone(self.answer(rows.start))
+        self._first_answer = self.answer(rows.start)
+        self._first = signals.ensemble.alone(self._first_answer)
         self._votes: NDArray[np.float64] | None = None
         """The signals by row, if nothing else varies and all are valid."""
         if names == ["signals"] and -1.0 <= self._tables["signals"].min() <= self._tables["signals"].max() <= 1.0:
@@ -198,7 +199,7 @@ class _Part:
 
     def fields(self) -> dict[str, NDArray[Any]]:
         """Return every field of the results; one that does not vary has a single row."""
-        constants = fields_of(self.answer(self.rows.start))
+        constants = fields_of(self._first_answer)
         return {name: each[None] for name, each in constants.items()} | self._tables
 
     def largest(self, field: str) -> NDArray[np.float64] | float:

@@ -16,12 +16,12 @@ from core.commands.backtest.signals import Signals
 from core.commands.backtest.vectorised import is_vectorised, unchecked_fields
 from core.market.events import DELISTED, PanelEvents
 from core.market.layout import HISTORY
-from core.model.equity import largest_drawdown, sharpe_ratio
+from core.model.equity import sharpe_ratio
 from core.session.genesis import starting_portfolio
 from core.strategy.api import Strategy
 from core.strategy.decide import OWN_DECISION
-from core.strategy.fits.seeds import generators_kept
 from core.strategy.user.answers import EXIT_FIELDS
+from core.strategy.user.history import BarHistory
 from kernels.estimate import Prices, Terms, Wishes, estimated_equity
 
 
@@ -38,6 +38,7 @@ class Estimator:
     def __init__(self, backtester: Backtester, period: Period) -> None:
         self._backtester = backtester
         self._data = period.of(backtester.data)
+        self._bars = BarHistory(self._data)
         self._rows = slice(period.first, period.stop)
         self._cash = float(starting_portfolio(backtester.settings, self._data.spec).cash)
         self._prices = self._price_tables()
@@ -45,12 +46,11 @@ class Estimator:
     def figures(self, classes: Sequence[type[Strategy]], parameters: Mapping[str, float]) -> dict[str, Any]:
         """Return the main figures of `BacktestOutcome.figures`, or none at all. Raises StrategyError."""
         backtester = self._backtester
-        with generators_kept():
-            values = backtester.values(parameters)
-            signals = Signals(self._data, backtester.settings, backtester.sources, classes, values)
-            if not is_vectorised(signals):
-                return {}
-            fields = unchecked_fields(signals, HISTORY)
+        values = backtester.values(parameters)
+        signals = Signals(self._data, backtester.settings, backtester.sources, classes, values, bars=self._bars)
+        if not is_vectorised(signals):
+            return {}
+        fields = unchecked_fields(signals, HISTORY)
         is_portfolio = "weights" in fields
         if is_portfolio:
             fields["signals"] = np.sign(fields["weights"])
@@ -74,7 +74,6 @@ class Estimator:
             return {}
         return {
             "orders": orders,
-            "max_drawdown": largest_drawdown(equity).fraction,
             "sharpe": sharpe_ratio(equity, self._data.spec.annualisation),
             "return": float(equity[-1] / equity[0] - 1.0),
             "bankrupt": False,

@@ -8,6 +8,7 @@ import pickle
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import filterfalse
 from types import ModuleType
 from typing import Final
 
@@ -75,7 +76,7 @@ class FreshClasses:
 
     def _take_modules(self) -> dict[str, ModuleType]:
         """Remove the user's modules from `sys.modules`, and return them."""
-        unknown = sys.modules.keys() - self._libraries
+        unknown = set(filterfalse(self._libraries.__contains__, list(sys.modules)))
         own = _own_modules(unknown, self._packages)
         self._libraries |= unknown - own
         return {name: sys.modules.pop(name) for name in own}

@@ -10,6 +10,7 @@ from core.commands.backtest.engine import Backtester
 from core.commands.backtest.period import Period
 from core.commands.backtest.search.estimate import Estimator
 from core.commands.backtest.search.fresh import FreshClasses, pickled_with_modules
+from core.strategy.fits.seeds import generators_kept
 from core.strategy.load import StrategyError
 from core.strategy.user.tracebacks import user_traceback
 
@@ -56,7 +57,8 @@ class Trials:
 
     def run(self, task: Task) -> list[Trial]:
         """Return a trial for each combination. An estimate has no figures if only a backtest can tell them."""
-        return [self._trial(parameters, is_estimate=task.is_estimate) for parameters in task.combinations]
+        with generators_kept():
+            return [self._trial(parameters, is_estimate=task.is_estimate) for parameters in task.combinations]
 
     def _trial(self, parameters: dict[str, float], *, is_estimate: bool) -> Trial:
         try:

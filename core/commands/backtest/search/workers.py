@@ -29,8 +29,8 @@ from core.session.settings import ConfigError
 from core.strategy.patterns.mining.workers import LOSSES_MAX, DaskCluster, WorkersError
 from core.strategy.user.stopwatch import Stopwatch
 
-START_S: Final = 1.0
-"""Roughly how long a worker takes to start."""
+START_S: Final = 2.0
+"""Roughly how long a worker takes to start and to load the kernels."""
 WORK_MIN_S: Final = 3 * START_S
 """By default, a worker is started for each such amount of remaining work."""
 _POLL_S: Final = 0.1

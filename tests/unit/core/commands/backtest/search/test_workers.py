@@ -51,6 +51,8 @@ def backtester(folder: Path, in_worker: str = "", *, waits: bool = False) -> Bac
 
 def test_workers_join_a_long_search_and_find_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workers, "processes_that_fit", lambda: 2)
+    monkeypatch.setattr(workers, "START_S", 0.1)
+    monkeypatch.setattr(workers, "WORK_MIN_S", 0.3)
     waiting = backtester(tmp_path, waits=True)
     children = set(psutil.Process().children())
     found = search(waiting, waiting.period(), GRID)[1]
@@ -59,6 +61,7 @@ def test_workers_join_a_long_search_and_find_the_same(tmp_path: Path, monkeypatc
 
 
 def test_no_worker_starts_for_a_short_search(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(workers, "processes_that_fit", lambda: 2)
     monkeypatch.setattr(workers, "WORK_MIN_S", 1e6)
     quick = backtester(tmp_path)
     with closing(workers.LocalWorkers(Trials(quick, quick.period()), None)) as local:
