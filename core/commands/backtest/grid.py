@@ -147,12 +147,15 @@ def search(
     """
     train, test = split(period, train_fraction)
     every = combinations(backtester, grid)
+    digests = _code_digests(backtester)
     runner = Trials(backtester, train)
     try:
         with closing(DaskWorkers(runner, scheduler) if scheduler else LocalWorkers(runner, processes)) as workers:
             found = _Rounds(workers, every, progress).trials(is_screened=can_estimate(backtester))
     except WorkersError as error:
         raise ConfigError(f"--grid: {error}") from None
+    if _code_digests(backtester) != digests:
+        raise ConfigError("the strategy's code was edited during the search, so its results are mixed; search again")
     # Ties go to the earlier combination, so that the choice does not depend on which worker finished first.
     trials = sorted(found, key=_rank)
     if trials[0].error:
@@ -163,6 +166,11 @@ def search(
     outcome = backtester.run(test, trials[0].parameters, progress, is_sampled=True)
     data = backtester.data
     return outcome, Search((time_text(data, train.first), time_text(data, train.stop - 1)), tuple(trials))
+
+
+def _code_digests(backtester: Backtester) -> list[bytes]:
+    """Return a hash of the code that each trial reads again."""
+    return [] if backtester.given_class else [source.digest() for source in backtester.sources]
 
 
 class _Rounds:

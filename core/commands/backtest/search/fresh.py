@@ -39,10 +39,22 @@ def pickled_with_modules(kind: type[Strategy]) -> bytes:
         try:
             return pickled_class(kind)
         except Exception as error:  # Pickling runs the user's code.
-            raise ConfigError(
-                f"--grid needs a copy of {kind.__name__} for each combination, but cannot make one ({error}); create"
-                " that object in start(), or pass the strategy's file"
-            ) from None
+            raise _not_copied(error) from None
+
+
+def _unpickled(pickled: bytes) -> type[Strategy]:
+    try:
+        kind: type[Strategy] = pickle.loads(pickled)
+    except Exception as error:
+        raise _not_copied(error) from None
+    return kind
+
+
+def _not_copied(error: Exception) -> ConfigError:
+    return ConfigError(
+        f"--grid needs a copy of the strategy's class for each combination, but cannot make one ({error}); create that"
+        " object in start(), or pass the strategy's file"
+    )
 
 
 class FreshClasses:
@@ -61,11 +73,11 @@ class FreshClasses:
     def loaded(self) -> Iterator[list[type[Strategy]]]:
         """Provide the classes. The block imports the user's modules again, and the earlier ones return after it.
 
-        Raises StrategyError.
+        Raises ConfigError and StrategyError.
         """
         earlier = self._take_modules()
         try:
-            yield [pickle.loads(self._pickled)] if self._pickled else list(map(load_strategy, self._sources))
+            yield [_unpickled(self._pickled)] if self._pickled else list(map(load_strategy, self._sources))
         finally:
             for module in self._take_modules().values():
                 _flush_files(module)

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from core.public import tradetui
-from tests.support.market.backtests import strategy_of, write_walk
+from tests.support.market.backtests import CROSS, strategy_of, write_walk
 
 pytestmark = pytest.mark.slow
 
@@ -77,5 +77,15 @@ def test_no_trial_sees_the_state_of_another(project: Path, monkeypatch: pytest.M
 
 def test_a_class_that_cannot_be_copied_is_refused(tmp_path: Path) -> None:
     locked = strategy_of(lambda _: [1.0], lock=threading.Lock(), size=tradetui.parameter(1))
-    with pytest.raises(ValueError, match=r"a copy of Tested for each combination.*lock.*pass the strategy's file"):
+    with pytest.raises(
+        ValueError, match=r"a copy of the strategy's class for each combination.*lock.*pass the strategy's file"
+    ):
         tradetui.backtest(locked, write_walk(tmp_path / "a.csv"), grid="size=1/2")
+
+
+def test_a_search_whose_strategy_is_edited_is_refused(tmp_path: Path) -> None:
+    file = tmp_path / "cross.py"
+    edit = "\n    def start(self, market):\n        with open(__file__, 'a') as file:\n            file.write('#')\n"
+    file.write_text(CROSS + edit, encoding="utf-8")
+    with pytest.raises(ValueError, match="edited during the search"):
+        tradetui.backtest(file, write_walk(tmp_path / "a.csv", 60), grid="fast=2/3", processes=1)
