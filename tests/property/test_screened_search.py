@@ -1,4 +1,4 @@
-"""On random markets, strategies and settings, a screened search finds what backtesting every combination finds."""
+"""On random markets, strategies and settings, a search skips no combination that a backtest would rank among the best."""
 
 from __future__ import annotations
 
@@ -9,10 +9,11 @@ import numpy as np
 import pytest
 from numpy.lib.stride_tricks import sliding_window_view
 
-from core.commands.backtest import grid
 from core.commands.backtest.engine import Backtester
+from core.commands.backtest.grid import TRAIN_FRACTION, search, split
 from core.commands.backtest.outcome import FillRule
 from core.commands.backtest.search.screen import TRIALS_EXACT
+from core.commands.backtest.search.trials import Trial
 from core.session.settings import load_settings
 from core.strategy.api import Market, Strategy, Targets, Weights, parameter
 from tests.support.market.backtests import day
@@ -44,7 +45,7 @@ def write_market(path: Path, random: np.random.Generator) -> Path:
     """Write up to three instruments with fat tails. A third one is listed late, and has gaps."""
     lines = ["date,symbol,open,high,low,close,volume"]
     for symbol in "ABC"[: random.integers(1, 4)]:
-        moves = random.standard_t(4, (260, 4)) * random.uniform(0.002, 0.008)
+        moves = random.standard_t(4, (170, 4)) * random.uniform(0.002, 0.008)
         for row, prices in enumerate(50.0 * np.exp(moves.cumsum()).reshape(moves.shape)):
             if symbol != "C" or (row > 70 and random.random() > 0.02):
                 bar = ",".join(f"{each:.2f}" for each in (prices[0], prices.max(), prices.min(), prices[-1]))
@@ -73,7 +74,7 @@ def strategy(rule: str, form: str, size: float, *, may_short: bool) -> type[Stra
         level = parameter(0.5)
         if form == "fitted":
             fit_history = 40
-            refit_every = 60
+            refit_every = 30
 
             def start(self, market: Market) -> None:
                 self.side = 1.0 if market.closes[0, -1] > market.closes[0, -self.length] else -1.0
@@ -100,9 +101,7 @@ def strategy(rule: str, form: str, size: float, *, may_short: bool) -> type[Stra
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(100))
 @pytest.mark.ci_cases("4", "5")
-def test_a_screened_search_has_the_best_of_an_exhaustive_one(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
-) -> None:
+def test_a_screened_search_has_the_best_of_an_exhaustive_one(tmp_path: Path, seed: int) -> None:
     random = np.random.default_rng(seed)
     account = str(random.choice(["spot", "margin"]))
     form = FORMS[seed % len(FORMS)]
@@ -110,9 +109,12 @@ def test_a_screened_search_has_the_best_of_an_exhaustive_one(
     limits = LIMITS[random.integers(len(LIMITS))]
     settings = load_settings(data=write_market(tmp_path / "a.csv", random), account=account, **limits)
     backtester = Backtester(settings, FillRule(random.choice(list(FillRule))), kind)
-    _, screened = grid.search(backtester, backtester.period(), GRID, processes=1)
-    monkeypatch.setattr(grid, "can_estimate", lambda _: False)
-    _, exhaustive = grid.search(backtester, backtester.period(), GRID, processes=1)
-    assert not exhaustive.failed
-    assert screened.trials[:TRIALS_EXACT] == exhaustive.trials[:TRIALS_EXACT]
-    print(f"{form}, {account}, {limits}: {screened.estimated} of {len(screened.trials)} only estimated")
+    _, found = search(backtester, backtester.period(), GRID, processes=1)
+    assert not found.failed
+    train, _ = split(backtester.period(), TRAIN_FRACTION)
+    last_shown = found.trials[TRIALS_EXACT - 1]
+    for trial in found.trials:
+        if trial.is_estimate:
+            exact = Trial(trial.parameters, backtester.run(train, trial.parameters).figures())
+            assert exact.sharpe is None or exact.sharpe < last_shown.figures["sharpe"]
+    print(f"{form}, {account}, {limits}: {found.estimated} of {len(found.trials)} only estimated")
