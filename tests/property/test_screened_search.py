@@ -1,4 +1,4 @@
-"""On random markets, strategies and settings, a search skips no combination that a backtest would rank among the best."""
+"""On random markets, strategies and settings, a search skips no combination that would rank among the best."""
 
 from __future__ import annotations
 

@@ -121,4 +121,4 @@ class Estimator:
 
 def _table(values: Any) -> NDArray[np.float64]:
     """Convert to the one type of array for which the kernel is compiled."""
-    return np.require(values, np.float64, "CWE")
+    return np.require(values, np.float64, ("C", "W", "E"))

@@ -43,7 +43,7 @@ def _probes(estimates: Sequence[Trial]) -> set[int]:
 
     The error may depend on a parameter, such as a size that runs into a limit, and the best ten may share its value.
     """
-    probes = set()
+    probes: set[int] = set()
     ranked = sorted(range(len(estimates)), key=lambda number: _score(estimates[number]))
     for name in estimates[0].parameters:
         best = {estimates[number].parameters[name]: number for number in ranked}
