@@ -15,6 +15,7 @@ from core.commands.backtest.extras import Extras
 from core.commands.backtest.period import time_text
 from core.commands.backtest.skipping import Holdings
 from core.commands.backtest.time_limits import TimeLimits
+from core.commands.backtest.unpriced import UnpricedCheck
 from core.commands.backtest.walk_forward import WalkForward
 from core.market.events import MarketData
 from core.model.instrument_state import Cause
@@ -73,6 +74,10 @@ class Signals:
         for runner, sampler in self._samplers.items():
             runner.sampler = sampler
         self.limits = TimeLimits(settings.strategy_time_max_ms)
+        self._unpriced_checks: dict[str, UnpricedCheck] = {}
+        for runner in self._runners if data.causes is not None else ():
+            check = UnpricedCheck(data, self._cash, self.limits, runner.sampler)
+            runner.sampler = self._unpriced_checks[runner.source.name] = check
         self.fits = [WalkForward(each, data, parameters, self._cash) for each in self._runners if each.terms]
         self.fit_for(data.layout.first_trading_row)
         # Random numbers in `signals` continue from `start`, so that a backtest is repeatable even with those.
@@ -105,7 +110,8 @@ class Signals:
             member.check_history(self.market(row, max(length, member.history), cash=self._cash) for row in rows)
         of_time = [warning for each in self._runners for warning in self.limits.warnings(each, self.data)]
         of_fits = [warning for each in self.fits for warning in each.warnings()]
-        return [*self.ensemble.warnings, *self.remarks, *of_time, *of_fits]
+        of_unpriced = [warning for name, each in self._unpriced_checks.items() for warning in each.warnings(name)]
+        return [*self.ensemble.warnings, *self.remarks, *of_time, *of_fits, *of_unpriced]
 
     def start_bars(self) -> int:
         """Return the fewest bars that a `start` got without a fit, or 0 if no strategy has such a method."""

@@ -49,7 +49,7 @@ class _OneTimeCosts:
 
     @contextmanager
     def recorded(self) -> Iterator[None]:
-        with self._hooks, around_imports(self._importing):
+        with self._hooks, around_imports(self.excused):
             self._follow_numba()
             yield
 
@@ -57,7 +57,8 @@ class _OneTimeCosts:
         return sum(end - start for start, end in self._intervals_ns if began_ns <= start < ended_ns)
 
     @contextmanager
-    def _importing(self) -> Iterator[None]:
+    def excused(self) -> Iterator[None]:
+        """Record an import, or other work within a call that a swarm does not repeat at each step."""
         self._begin()
         try:
             yield

@@ -54,7 +54,7 @@ class LateListings:
         first_row = _row_of(market) + 1 - market.closes.shape[1]
         if first_row >= self._latest_row:
             return market
-        return _BlankedMarket(market, np.maximum(self._listing_rows - first_row, 0))
+        return BlankedMarket(market, np.maximum(self._listing_rows - first_row, 0))
 
     def call(self, signals: Callable[[Market], Any], market: Market, agents: Sequence[str] = ()) -> Any:
         """Return the result of `signals` for the latest bar of `market`."""
@@ -109,7 +109,7 @@ def _row_of(market: Market) -> int:
     return market._past.available - 1
 
 
-class _BlankedMarket(Market):
+class BlankedMarket(Market):
     """A copy of a market in which the first `blanks[at]` bars of each instrument are NaN."""
 
     def __init__(self, whole: Market, blanks: NDArray[np.int64]) -> None:

@@ -7,7 +7,7 @@ import inspect
 import io
 import logging
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from contextlib import contextmanager, redirect_stdout, suppress
 from itertools import pairwise
 from types import CodeType, FunctionType
@@ -33,7 +33,12 @@ _SILENCING: Final = threading.Lock()
 
 def signals_have_effects(strategy: Strategy) -> bool:
     """Return whether computing signals visibly changes the strategy, a shared variable or the outside world."""
-    return _has_effects(type(strategy), {"signals", "all_signals"}, vars(strategy))
+    return _has_effects(type(strategy), vars(strategy))
+
+
+def signals_change_shared_state(strategy: Strategy) -> bool:
+    """Return whether computing signals visibly changes anything that a deep copy of the strategy would share."""
+    return _has_effects(type(strategy), None)
 
 
 @contextmanager
@@ -52,13 +57,18 @@ def silenced() -> Iterator[None]:
         _SILENCING.release()
 
 
-def _has_effects(kind: type[Strategy], methods: set[str], instance: Mapping[str, object]) -> bool:
-    """Examine `methods` and the user's functions that they name."""
+def _has_effects(kind: type[Strategy], instance: Mapping[str, object] | None) -> bool:
+    """Examine the methods that give signals, and the user's functions that they name.
+
+    Changes to the instance itself count only if its attributes are given as `instance`.
+    """
     # An editable installation has the base class twice, so it is recognised by its module's name.
     classes = [each for each in kind.__mro__[:-1] if not each.__module__.endswith("core.strategy.api")]
     members = [item for each in classes for item in vars(each).items()]
-    attributes = {name for name, value in members if _is_data(value)} | set(instance)
-    pending = [value for name, value in members if name in methods]
+    attributes = {name for name, value in members if _is_data(value)} | set(instance or ())
+    if instance is None:
+        attributes = {name for name, value in members if not isinstance(value, Hashable)}
+    pending = [value for name, value in members if name in ("signals", "all_signals")]
     modules = {getattr(each, "__module__", None) for each in (*classes, *pending)}
     visited: set[FunctionType] = set()
     while pending:
@@ -70,6 +80,8 @@ def _has_effects(kind: type[Strategy], methods: set[str], instance: Mapping[str,
         for code in _with_nested(function.__code__):
             variables = _shared_variables(function, code)
             if not _OUTSIDE.isdisjoint(code.co_names) or _writes(code, variables, attributes):
+                return True
+            if instance is not None and _assigns_to_self(code):
                 return True
             pending += variables.values()
             pending += [value for name, value in members if name in code.co_names]
@@ -96,17 +108,20 @@ def _is_data(value: object) -> bool:
     return not (inspect.ismodule(value) or inspect.isroutine(value))
 
 
+def _assigns_to_self(code: CodeType) -> bool:
+    pairs = pairwise(dis.get_instructions(code))
+    return any(each.opname == "STORE_ATTR" and previous.argrepr.endswith("self") for previous, each in pairs)
+
+
 def _writes(code: CodeType, variables: Mapping[str, object], attributes: set[str]) -> bool:
     """Return whether `code` assigns to one of the shared `variables` or `attributes`, or changes it in place."""
     # `seen`, `seen[at] = x` and `seen.append` all begin at the same position in the source.
     shared_starts: set[object] = set()
-    for previous, instruction in pairwise(dis.get_instructions(code)):
+    for instruction in dis.get_instructions(code):
         operation = instruction.opname
         name = instruction.argval
         start = tuple(instruction.positions or ())[::2]
         if operation == "STORE_GLOBAL" or (operation == "STORE_DEREF" and name in variables):
-            return True
-        if operation == "STORE_ATTR" and previous.argrepr.endswith("self"):
             return True
         if operation in _ATTRIBUTE_READS:
             if name in _MUTATORS and start in shared_starts:
