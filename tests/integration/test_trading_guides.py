@@ -52,7 +52,7 @@ def test_the_backtests_print_what_the_page_shows(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_an_order_that_was_not_sent_names_its_setting(tmp_path: Path) -> None:
-    check(run_all(guide("troubleshooting"), tmp_path), {"--lot-sizes": r"cut \(lot size\): [^;]*; see lot_sizes"})
+    check(run_all(guide("troubleshooting"), tmp_path), {"--lot-sizes": r"whole lots; see lot_sizes"})
 
 
 @pytest.mark.swarm

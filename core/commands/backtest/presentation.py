@@ -16,6 +16,7 @@ from core.commands.backtest import charts
 from core.commands.backtest.grid import Search, in_words
 from core.commands.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
 from core.commands.backtest.period import time_text
+from core.commands.backtest.review import material_changes
 from core.commands.backtest.search.screen import TRIALS_EXACT
 from core.market.market_time import bar_time
 from core.model.text.formats import format_amount
@@ -92,11 +93,7 @@ def _fit_rows(fits_s: tuple[float, ...]) -> tuple[tuple[str, str], ...]:
 
 
 def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
-    """Return notes for the user: rules that reduced or blocked orders, warnings, and failed parameter combinations."""
-    return [*(change.sentence() for change in outcome.changes), *_warnings(outcome, search)]
-
-
-def _warnings(outcome: BacktestOutcome, search: Search | None) -> list[str]:
+    """Return what the user can act on: warnings, failed combinations, and the rules that changed the result."""
     found = list(outcome.warnings)
     if search is not None and (failed := search.failed):
         found.append(
@@ -105,7 +102,7 @@ def _warnings(outcome: BacktestOutcome, search: Search | None) -> list[str]:
         )
     if search is not None and (lost := sum(bool(trial.figures.get("bankrupt")) for trial in search.trials)):
         found.append(f"{lost:,} of {len(search.trials):,} combinations went bankrupt in the search, and rank last")
-    return found
+    return [*found, *material_changes(outcome)]
 
 
 def search_table(search: Search) -> ReportTable:
@@ -171,7 +168,7 @@ def _orders_table(outcome: BacktestOutcome) -> ReportTable | Paragraph:
 
 def document_of(outcome: BacktestOutcome, search: Search | None, *, in_notebook: bool = False) -> Document:
     """Return the page of a backtest. A notebook's has fewer round trips, and no orders."""
-    result = _trading_result(outcome, _warnings(outcome, search))
+    result = _trading_result(outcome, notes(outcome, search))
     sections = list(result_sections(result))
     if search is not None:
         heat_map = [charts.heat_map(search)] if len(search.varied) > 1 else []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Final
 
 import numpy as np
 
@@ -16,6 +17,17 @@ from core.model.records import OrderState
 from core.model.state.portfolio import Portfolio
 from core.model.stops import level_ticks
 from core.model.text.formats import format_amount
+from core.model.trade_changes import CUT, UNFILLED
+
+_ROUTINE: Final = ((CUT, "band"), (UNFILLED, "stop fired"))
+"""Changes that are part of what the strategy asked for."""
+_SIZE_LIMITS: Final = {
+    "cash": "the account's cash",
+    "leverage": "the limit on their total",
+    "value at risk": "the limit on their risk",
+}
+_CUT_SHARE_MIN: Final = 0.02
+"""A rule that makes orders smaller is mentioned if it applied this often per order."""
 
 
 def reviewed(outcome: BacktestOutcome, start: Portfolio, remarks: list[str]) -> BacktestOutcome:
@@ -34,6 +46,26 @@ def reviewed(outcome: BacktestOutcome, start: Portfolio, remarks: list[str]) -> 
         *_wide_spread(outcome),
     )
     return replace(outcome, warnings=(*outcome.warnings, *found, *remarks), credit=_credit_used(outcome))
+
+
+def material_changes(outcome: BacktestOutcome) -> Iterator[str]:
+    """Yield a sentence for each rule that blocked an order or often reduced one. The JSON counts all changes."""
+    changes = [each for each in outcome.changes if (each.kind, each.reason) not in _ROUTINE]
+    cuts = {each.reason: each for each in changes if each.kind == CUT}
+    cuts = {reason: each for reason, each in cuts.items() if each.count >= _CUT_SHARE_MIN * len(outcome.orders)}
+    if "cash" in cuts and outcome.account == "spot":
+        cuts.pop("leverage", None)  # Without credit, the cash is the tighter limit on the total.
+    if limits := [text for reason, text in _SIZE_LIMITS.items() if cuts.pop(reason, None)]:
+        yield (
+            f"positions were smaller than the strategy asked for, to fit {' and '.join(limits)}; to choose them"
+            " yourself, return `sizes` or `Weights` that fit"
+        )
+    for each in (*(each for each in changes if each.kind != CUT), *cuts.values()):
+        what = "left unfilled" if each.word == UNFILLED else each.word
+        subject = "1 order was" if each.count == 1 else f"{each.count:,} orders were"
+        if each.kind == CUT:
+            subject, what = "orders were", "reduced once" if each.count == 1 else f"reduced {each.count:,} times"
+        yield f"{subject} {what}: {each.meaning or each.reason}" + (f"; see {each.setting}" if each.setting else "")
 
 
 def _credit_used(outcome: BacktestOutcome) -> Credit | None:

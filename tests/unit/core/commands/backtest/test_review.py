@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -10,9 +11,10 @@ import numpy as np
 import pytest
 
 from core.commands.backtest import review
+from core.model.trade_changes import ChangeCount
 from core.public.tradetui import backtest
 from core.strategy.api import Market, Targets, Weights, parameter
-from tests.support.market.backtests import day, strategy_of, write_bars
+from tests.support.market.backtests import day, run, strategy_of, write_bars
 
 QUIET = [(100, 100.1, 99.9, 100)] * 35
 
@@ -159,3 +161,16 @@ def test_every_output_names_the_account_and_the_json_its_use_of_credit(
     assert (result["account"], result["credit_used"]) == (account, credit)
     for shown in (repr(result), result._repr_html_()):
         assert f"bars; {account} account; fills" in shown
+
+
+def test_the_summary_has_only_the_changes_that_matter(tmp_path: Path) -> None:
+    outcome = run(strategy_of(lambda market: [market.step % 2]), write_bars(tmp_path / "a.csv", [100, 101] * 70))
+    counts = [("cut", reason, 50) for reason in ("band", "cash", "leverage", "order limit")]
+    counts += [("cut", "lot size", 1), ("unfilled", "stop fired", 9), ("unfilled", "no fill", 1)]
+    outcome = replace(outcome, account="spot", changes=tuple(ChangeCount(*each) for each in counts))
+    assert [sentence.partition(";")[0] for sentence in review.material_changes(outcome)] == [
+        "positions were smaller than the strategy asked for, to fit the account's cash",
+        "1 order was left unfilled: nothing was offered within the limit price",
+        "orders were reduced 50 times: the order was capped at 95 % of its limit",
+    ]
+    assert len(outcome.to_dict()["changes"]["reasons"]) == len(counts)
