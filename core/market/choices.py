@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from typing import TYPE_CHECKING, Any, Final, cast
 from zoneinfo import ZoneInfo
 
@@ -29,7 +29,6 @@ _CHOICES: Final = {
     "files": ("join", "separate"),
     "currency": ("same",),
 }
-_SPAN: Final = {"from": "start", "until": "stop"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +63,8 @@ class Choices:
     """Whether to `join` files that follow each other in time into one instrument, or to keep them `separate`."""
     currency: str = ""
     """`same` counts the prices of all pairs as one currency."""
+    as_version_8: bool = False
+    """Whether `Wanted.as_version_8` or `as_version_7` is set."""
     as_version_7: bool = False
     """Whether `Wanted.as_version_7` or `as_released` is set."""
     as_released: bool = False
@@ -72,11 +73,14 @@ class Choices:
     """A copy of `Wanted.bars_need_close`."""
 
 
-def parse_choices(text: str) -> Choices:
+NO_CHOICES: Final = Choices()
+
+
+def parse_choices(text: str, *, as_version_8: bool = False) -> Choices:
     """Parse the `data_reading` setting. Raises ValueError, naming the invalid option."""
     if text.strip() == EXACT:
         return Choices(exact=True)
-    choices = Choices()
+    choices = Choices(as_version_8=as_version_8)
     for part in filter(None, (part.strip() for part in text.split(","))):
         name, _, value = (piece.strip() for piece in part.partition("="))
         if name in _CHOICES and value in _CHOICES[name]:
@@ -91,13 +95,15 @@ def parse_choices(text: str) -> Choices:
             if (zone := zone_named(value)) is None:
                 raise ValueError(f"unknown time zone {value!r}: expected a name such as America/New_York")
             choices = replace(choices, timezone=zone)
-        elif name in _SPAN and (time := _time(value)) is not None:
-            choices = replace(choices, **cast(dict[str, Any], {_SPAN[name]: time}))
+        elif name == "from" and (time := utc_time(value)) is not None:
+            choices = replace(choices, start=time)
+        elif name == "until" and (time := utc_time(value, is_end=not as_version_8)) is not None:
+            choices = replace(choices, stop=time)
         else:
             allowed = ", ".join(f"{name}={'|'.join(values)}" for name, values in _CHOICES.items())
             raise ValueError(
                 f"the data_reading option {part!r} is not one of {allowed}, price=COLUMN, unit=1e-9, "
-                f"without=NAME, from=2024-01-01, until=2025-01-01, timezone=America/New_York, or {EXACT} alone"
+                f"without=NAME, from=2024-01-01, until=2024-12-31, timezone=America/New_York, or {EXACT} alone"
             )
     return choices
 
@@ -116,13 +122,28 @@ def _is_unit(text: str) -> bool:
         return False
 
 
-def _time(text: str) -> datetime | None:
-    """Parse an ISO 8601 time, assuming UTC if it has no offset. Return None if the text is invalid."""
+def utc_time(text: str, *, is_end: bool = False) -> datetime | None:
+    """Parse an ISO 8601 date or time, assuming UTC if it has no offset. Return None if the text is invalid.
+
+    With `is_end`, return the first instant after that date or time.
+    """
     try:
         time = datetime.fromisoformat(text)
+        if is_end:
+            time += timedelta(days=1) if is_plain_date(text) else timedelta.resolution
+        return time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
     except ValueError:
         return None
-    return time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+    except OverflowError:  # `9999-12-31` is a common way to say "no end".
+        return datetime.max.replace(tzinfo=UTC) if is_end else None
+
+
+def is_plain_date(text: str) -> bool:
+    try:
+        date.fromisoformat(text)
+    except ValueError:
+        return False
+    return True
 
 
 STARTING_CASH: Final = 1_000_000.0
@@ -153,6 +174,8 @@ class Wanted:
     """Read no open, high and low beside a close that is named `Price` or `Last`, as log versions 4 and 5 did."""
     as_version_7: bool = False
     """Choose files and columns as log versions up to 7 did: no Feather files, and only bars with all four prices."""
+    as_version_8: bool = False
+    """Read files as log versions up to 8 did; see `Beginning.reads_whole_days`."""
 
     @property
     def may_refuse(self) -> bool:

@@ -13,7 +13,7 @@ from typing import Final
 
 import duckdb
 
-from core.market.choices import NOTHING_WANTED, Choices, Wanted, parse_choices
+from core.market.choices import EXACT, NOTHING_WANTED, Choices, Wanted, parse_choices
 from core.market.events import MarketData
 from core.market.files.calendars import named
 from core.market.files.capture import capture_part, load_capture
@@ -69,12 +69,16 @@ def load_market(
     Raises MarketDataError for invalid data, naming the file, row and column, or if the data's symbols differ from
     `traded`.
     """
-    choices = parse_choices(reading)
-    if wanted.for_trading and not choices.exact:
-        choices = parse_choices(f"gaps=absent,{reading}")
-    choices = replace(choices, as_released=wanted.as_released or (traded is not None and not wanted.for_trading))
-    choices = replace(choices, bars_need_close=wanted.bars_need_close)
-    choices = replace(choices, as_version_7=wanted.as_version_7 or choices.as_released)
+    as_released = wanted.as_released or (traded is not None and not wanted.for_trading)
+    as_version_7 = wanted.as_version_7 or as_released
+    if wanted.for_trading and reading.strip() != EXACT:
+        reading = f"gaps=absent,{reading}"
+    choices = replace(
+        parse_choices(reading, as_version_8=wanted.as_version_8 or as_version_7),
+        as_version_7=as_version_7,
+        as_released=as_released,
+        bars_need_close=wanted.bars_need_close,
+    )
     wanted = replace(wanted, traded=traded, together=wanted.together or choices.exact)
     label = source.label if isinstance(source, Sheet) else source
     try:
@@ -148,7 +152,7 @@ def _assembled(
     may_refuse = recording.wanted.may_refuse
     for at, (file, prices) in enumerate(zip(files, read, strict=True)):
         if may_refuse:
-            check_wide(prices, choices)
+            check_wide(prices, choices, is_only_file=len(files) == 1)
         if prices.instrument is None:
             read[at] = replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
         if (prices.quantity is None) != (read[0].quantity is None):

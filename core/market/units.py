@@ -56,6 +56,7 @@ class PriceRange:
         """Summarise `prices`, which must be finite and above 0."""
         places = decimal_places(prices, PLACES_MOST)
         exact = np.arange(PLACES_MOST + 1) >= (PLACES_MOST + 1 if places is None else places)
+        exact &= 10.0 ** -np.arange(PLACES_MOST + 1) < 2 * prices.min()  # A tiny price is not a rounding error of 0.
         return cls(exact, float(prices.min()), float(prices.max()))
 
     def with_other(self, other: PriceRange) -> PriceRange:
@@ -135,6 +136,25 @@ def with_fine_ticks(units: Instruments, ranges: Sequence[PriceRange], cash: floa
     cash_room = (1 << _FINE_CASH_BITS) * units.tick_sizes[0] * units.lot_sizes[0] / max(cash, 1.0)
     places = max(0, min(math.ceil(math.log10(needed)), math.floor(math.log10(min(price_room, cash_room)))))
     return replace(units, tick_size=0.0, tick_sizes=tuple(float(f"1e-{_places(tick) + places}") for _, tick in each))
+
+
+def with_scaled_units(units: Instruments, ranges: Sequence[PriceRange], wanted: Wanted) -> Instruments:
+    """Trade lots against ticks where a price has too few or too many ticks, so that its unit does not matter.
+
+    A token at 0.00002 thus gets the ticks of a share at 2, in lots of 100,000. Lots that the user set are kept.
+    """
+    chosen = chosen_lots(units.symbols, wanted)
+    ticks = list(units.tick_sizes)
+    for at, prices in enumerate(ranges):
+        if at not in chosen:
+            fine = math.floor(math.log10(prices.lowest / _FINE_TICKS))
+            finest = math.ceil(math.log10(prices.highest / (1 << PRICE_BITS)))
+            ticks[at] = max(min(ticks[at], float(f"1e{fine}")), float(f"1e{finest}"))
+    if tuple(ticks) == units.tick_sizes:
+        return units
+    quantum = Decimal(10) ** math.ceil(math.log10(max(wanted.cash, 1.0) / (1 << _FINE_CASH_BITS)))
+    lots = [float(quantum / Decimal(str(tick))) for tick in ticks]
+    return units_for(units.symbols, ticks, [prices.highest for prices in ranges], lots, wanted)
 
 
 def with_fine_lots(units: Instruments, cash: float) -> Instruments:

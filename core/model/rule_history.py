@@ -59,6 +59,8 @@ RULES_OF_FRACTIONS: Final = 8
 """The first version whose books hold fractions of a quantity step, which do not count in an entry price."""
 RULES_OF_REQUESTS: Final = 8
 """The first version whose sessions record the command that started them."""
+RULES_OF_WHOLE_DAYS: Final = 9
+"""The first version whose sessions match daily bars by their day, and read the whole date that `until=` names."""
 RULES_OF_DUE_ENTRIES: Final = 9
 """The first version in which an entry stays due within its bar (`core.model.state.due_entries`)."""
 RULES_OF_DOUBTS: Final = 9

@@ -123,8 +123,9 @@ class LookAheadCheck:
     def _is_close(self, name: str, whole: NDArray[Any], cut: NDArray[Any], *, is_lenient: bool) -> NDArray[np.bool_]:
         relative = 1e-7 + self._rounding
         absolute: Any = relative if name in ("signals", "weights") else 1e-9
-        if is_lenient and name in ("limit_prices", "stop_price", "target_price"):
-            relative = _PRICE_TOLERANCE
+        if name in ("limit_prices", "stop_price", "target_price"):
+            absolute = 0.0  # Prices come in any unit.
+            relative = _PRICE_TOLERANCE if is_lenient else relative
         elif is_lenient:
             # Between two fits, a signal may stay near 0 throughout.
             floor = _SIGNAL_SCALE_MIN if name in ("signals", "weights") else 0.0

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 import numpy as np
 
+from core.market.choices import is_plain_date, utc_time
 from core.market.events import MarketData, steps_per_year
 from core.market.layout import Layout
 from core.market.market_time import bar_time
@@ -45,22 +46,13 @@ def parse_time(flag: str, text: str, *, end_of_day: bool = False) -> int:
 
     With `end_of_day`, a date without a time stands for the last instant of that day.
     """
-    try:
-        time = datetime.fromisoformat(text.strip())
-    except ValueError:
+    time = utc_time(text.strip())
+    if time is None:
         raise ConfigError(
             f"{flag} {shorten(text)!r} is not a date; write it as 2024-01-31, or as 2024-01-31T09:30 (UTC)"
-        ) from None
-    time_ns = (time.replace(tzinfo=time.tzinfo or UTC) - _EPOCH) // timedelta(microseconds=1) * 1_000
-    return time_ns + _DAY_NS - 1 if end_of_day and _has_no_time(text.strip()) else time_ns
-
-
-def _has_no_time(text: str) -> bool:
-    try:
-        date.fromisoformat(text)
-    except ValueError:
-        return False
-    return True
+        )
+    time_ns = (time - _EPOCH) // timedelta(microseconds=1) * 1_000
+    return time_ns + _DAY_NS - 1 if end_of_day and is_plain_date(text.strip()) else time_ns
 
 
 def time_text(data: MarketData, row: int, *, with_zone: bool = False) -> str:
@@ -100,7 +92,7 @@ def choose_period(
 
 
 def _rows_before(data: MarketData, text: str, time_ns: int) -> int:
-    if _has_no_time(text.strip()):
+    if is_plain_date(text.strip()):
         time_ns += data.shift_ns  # a bar that ends at midnight belongs to the day before
     bounds = np.iinfo(np.int64)
     return int(np.searchsorted(data.ts_ns, min(max(time_ns, bounds.min), bounds.max)))

@@ -16,6 +16,7 @@ from core.market.choices import Choices
 from core.market.events import MarketData, PanelEvents
 from core.market.files.bars import BARS, check_opens, check_ranges, complete_bars
 from core.market.files.calendars import closes_at, named, rows_of_steps, steps_to_play
+from core.market.files.days import match_days
 from core.market.files.jumps import Histories
 from core.market.files.limits import own_columns_max
 from core.market.files.listings import missing_bars, units_by_listing
@@ -77,6 +78,9 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     elif keeps_late:
         _add_bars_to_late_files(tables)
     table = tables[0] if len(tables) == 1 else _joined(recording.source, tables)
+    has_end_times = choices.times == "end" if choices.times else plain_name(files[0].time) == "ts_ns"
+    if not (choices.exact or choices.as_version_8):
+        left_out += match_days(table, symbols, choices, has_end_times=has_end_times)
     price = files[0].price
     times, instrument = table["time"], table["instrument"]
     longer = _longer_bars_ns(table) if recording.wanted.for_trading else {}
@@ -133,7 +137,6 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     said += _time_notices([symbols[at] for at in longer], shift_ns, choices)
     ts_ns += shift_ns
     data = finish(recording, symbols=symbols, units=units, ts_ns=ts_ns, events=events, step_label=label, step_text=text)
-    has_end_times = choices.times == "end" if choices.times else plain_name(files[0].time) == "ts_ns"
     data = replace(data, columns=columns, causes=causes, shift_ns=shift_ns, has_end_times=has_end_times)
     return data, left_out + said
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
+from core.market.choices import NO_CHOICES, Choices
 from core.market.files.namesakes import follows_close, holds_measurements
 from core.market.files.values import ZONE_SUFFIX, parse_number
 
@@ -29,6 +30,11 @@ PRICES: Final = ("price", "px", "trade_price", "last_price", "last")
 QUANTITIES: Final = ("quantity", "qty", "size", "amount", "volume", "vol", "trade_size", "last_size")
 SPLITS: Final = ("stock_splits", "splits", "split", "split_ratio", "split_factor", "splitfactor", "split_coefficient")
 _VAGUE_INSTRUMENTS: Final = ("code", "name", "asset", "pair", "paper", "sym", "tic")
+_OTHER_INSTRUMENTS: Final = re.compile(
+    r"(stock|share|security|company|coin|token|fund|contract|market|product|asset|ticker|symbol|trading|currency)"
+    r"_?(name|code|id|symbol|ticker|pair)|stocks?|share|security|company|coin|token|fund|contract|product|isin|permno"
+)
+"""Further names of an instrument column. They also occur as tickers and as figures, so the values decide."""
 _VAGUE_CLOSES: Final = ("adjusted", "c")
 """Users also give these names to columns of their own, so the values decide."""
 _BIDS: Final = ("bid", "bid_price", "bidprice", "best_bid", "best_bid_price", "bid_px", "bid_px_00")
@@ -68,7 +74,7 @@ _DATE: Final = (
     r"(\d{4}[-/.]\d{1,2}[-/.]\d{1,2}|\d{1,2}[-/.]\d{1,2}[-/.]\d\d(\d\d)?"
     r"|\d{1,2}[- ][A-Za-z]{3,9}\.?[- ,]+\d{2,4}|[A-Za-z]{3,9}\.? \d{1,2},? \d{4})"
 )
-_DAY: Final = re.compile(_DATE + r"|(19|20)\d{6}")
+_DAY: Final = re.compile(_DATE + r"|(19|20)\d{6}(\.0+)?")
 SHORT_YEAR: Final = re.compile(r"\d\d?[-/.]\d\d?[-/.]\d\d\b")
 DATE_TEXT: Final = re.compile(_DATE + r"([^\d].*)?")
 
@@ -131,6 +137,7 @@ def is_value(text: str) -> bool:
 
 def is_date(text: str) -> bool:
     """Return whether `text` is a date, such as 2024-12-31, 20241231 or 20241231153000. A Unix time does not count."""
+    text = re.sub(r"^(\d+)\.0+$", r"\1", text)  # pandas saves a column of integers with a gap as floats.
     together = text[:8].isdecimal() and "19000101" <= text[:8] <= "21001231" and text[8:9] not in tuple(".0123456789")
     return bool(DATE_TEXT.fullmatch(text)) or together or (len(text) == 14 and text.isdecimal() and text < "2101")
 
@@ -213,15 +220,9 @@ def with_price_before_volume(names: Sequence[str], sample: Sequence[Sequence[str
     return tuple(names)
 
 
-def recognise(
-    names: Sequence[str],
-    sample: Sequence[Sequence[str | None]],
-    price: str = "",
-    layout: str = "",
-    *,
-    as_version_7: bool = False,
-) -> Form:
+def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], choices: Choices = NO_CHOICES) -> Form:
     """Identify each column's role from its name, the `sample` rows and the user's choices. Raises Unrecognised."""
+    price, layout, as_version_7 = choices.price, choices.layout, choices.as_version_7
     columns = _Columns(names, sample)
     time, clock = columns.time()
     others = [place for place in range(len(names)) if place not in (time, clock)]
@@ -238,6 +239,12 @@ def recognise(
         instrument = None
     if closes and time is not None and instrument is not None and columns.is_own_number(instrument, time, clock):
         instrument = None
+    quote = columns.find(_BIDS), columns.find(_ASKS)
+    if not choices.as_version_8 and time is not None:
+        if instrument is None:
+            instrument = columns.other_instrument(time, clock)
+        if trade is not None and None not in quote and not any(map(parse_number, columns.texts(trade))):
+            trade = None  # MetaTrader's ticks have this column even where there are no trades.
     closes = columns.without_namesakes(closes, trade, instrument)
     bars = columns.find(_BARS) is not None
     if price and price not in names:
@@ -260,7 +267,7 @@ def recognise(
             notice = f"the column {names[prices[0]]} is read as the close (layout=wide reads each column as a ticker)"
         time = _needed(time, "date", names)
         return Form(Kind.PANEL, time, clock, instrument, (prices[0],), aside=aside, notice=notice)
-    if time is not None and trade is None and None not in (quote := (columns.find(_BIDS), columns.find(_ASKS))):
+    if time is not None and trade is None and None not in quote:
         bid, ask = (_needed(quote[0], "bid", names), quote[1]) if chosen is None else (chosen, None)
         kind = Kind.PANEL if clock is None and columns.has_days(time) else Kind.QUOTES
         return Form(kind, time, clock, instrument, (bid,), ask=ask)
@@ -411,10 +418,21 @@ class _Columns:
 
     def is_own_number(self, instrument: int, time: int, clock: int | None) -> bool:
         """Return whether a column such as `code` holds a number for each bar of one instrument, instead of names."""
-        if self._plain[instrument] not in _VAGUE_INSTRUMENTS:
-            return False
+        is_vague = self._plain[instrument] in _VAGUE_INSTRUMENTS
+        return is_vague and not self._repeats(time, clock) and holds_measurements(self.texts(instrument))
+
+    def _repeats(self, time: int, clock: int | None) -> bool:
         times = list(zip(self._cells(time), self._cells(clock), strict=True))
-        return len(set(times)) == len(times) and holds_measurements(self.texts(instrument))
+        return len(set(times)) < len(times)
+
+    def other_instrument(self, time: int, clock: int | None) -> int | None:
+        """Return a column such as `Stock` if it holds names, or codes that tell apart the closes of one time."""
+        for place, name in enumerate(self._plain):
+            if _OTHER_INSTRUMENTS.fullmatch(name) and self.is_filled(place):
+                has_codes = self._repeats(time, clock) or len(set(self.texts(place))) == 1
+                if not self._has_numbers(place) or (has_codes and self.find(CLOSES) is not None):
+                    return place
+        return None
 
     def without_namesakes(self, closes: Sequence[int], trade: int | None, instrument: int | None) -> list[int]:
         """Drop `adjusted` and `c` from `closes` if they do not move with a price column that has a clearer name."""

@@ -12,7 +12,7 @@ from core.market.choices import NOTHING_WANTED, Wanted
 from core.market.events import Events, MarketData, QuoteAgreement, steps_per_year
 from core.market.files.limits import check_instruments
 from core.market.layout import STEPS_LEAST, layout_of
-from core.market.units import PriceRange, tick_sizes_for, units_for, with_fine_ticks
+from core.market.units import PriceRange, tick_sizes_for, units_for, with_fine_ticks, with_scaled_units
 from core.model.market.errors import MarketDataError
 from core.model.market.spec import Instrument, Instruments, MarketSpec, tick_size_of_parts
 
@@ -58,7 +58,11 @@ class Recording:
             units = units_for(names, ticks, [found.highest for found in ranges], lots, wanted)
         except ValueError as error:
             raise MarketDataError(self.source, str(error), "See lot_sizes in docs/reference/markets.md") from error
-        return with_fine_ticks(units, ranges, wanted.cash) if wanted.fine_ticks and not self.tick_size else units
+        if self.tick_size or not wanted.fine_ticks:
+            return units
+        units = with_fine_ticks(units, ranges, wanted.cash)
+        # `ranges` may be the common range, which suffices to see that nothing needs scaling. `each` sorts all prices.
+        return units if with_scaled_units(units, ranges, wanted) is units else with_scaled_units(units, each(), wanted)
 
 
 def finish(

@@ -11,13 +11,15 @@ import re
 import shutil
 import tempfile
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
 import duckdb
+import msgspec
 
+from core.market.files.calendars import named
 from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, check_readable, long_line
 from core.market.files.recognise import (
     CLOSES,
@@ -49,6 +51,9 @@ _PARQUET_ROW_BYTES: Final = 16
 """Minimum size counted per Parquet row (a time and a price), because run-length encoding can hide many rows."""
 _JSON_BRACKET: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[\[\]{}]')
 _JSON_GAP: Final = re.compile(r"[\s,]*")
+_JSON_LINES: Final = re.compile(rb"\s*\{.*\}\s*\n\s*\{")
+_JSON_ROWS: Final = re.compile(rb"\[\s*[\[{][^\]}]*?\d{4}")
+"""The start of an array whose first row has a year or a Unix time, unlike a list of errors or of field names."""
 _JSON_REMEDY: Final = "Write one object per line, or one array of objects or of [time, open, high, low, close, volume]"
 _SEPARATORS: Final = (",", ";", "\t", "|")
 _OLD_CODE_PAGE: Final = "latin_1"
@@ -165,9 +170,10 @@ def unreadable(path: str | Path, error: Exception) -> MarketDataError:
     return cannot_read(path, reason, "Give a file in UTF-8") if is_encoding else cannot_read(path, reason)
 
 
-def _is_array(head: bytes) -> bool:
-    """Return whether the file starts with a JSON array, which may have no line breaks."""
-    return head.removeprefix(codecs.BOM_UTF8).lstrip().startswith(b"[")
+def _is_document(head: bytes) -> bool:
+    """Return whether the file is one JSON array or object, which may have no line breaks."""
+    head = head.removeprefix(codecs.BOM_UTF8)
+    return head.lstrip().startswith((b"[", b"{")) and not _JSON_LINES.match(head)
 
 
 def _only_member(path: Path) -> str:
@@ -226,7 +232,7 @@ def typed_sheet(
 def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budget: UnpackBudget) -> Sheet:
     file, packing = path, PACKED.get(path.suffix.lower(), _PLAIN)
     head, is_cut = _head(path)
-    size = unpacked_bytes(path, budget, has_lines=not _is_array(head))
+    size = unpacked_bytes(path, budget, has_lines=not _is_document(head))
     encoding = _encoding(_whole_characters(head) if is_cut else head)
     head = head.removesuffix(b"\r")  # the \n of a \r\n pair may have been cut off
     returns, pairs = head.count(b"\r"), head.count(b"\r\n")
@@ -237,6 +243,9 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
         file, packing = Path(tempfile.mkdtemp(dir=scratch)) / "utf8.csv", _PLAIN
         with open_unpacked(path) as old, file.open("w", encoding="utf-8", newline="\n") as new:
             shutil.copyfileobj(io.TextIOWrapper(old, "utf-8-sig" if encoding == "utf_8" else encoding), new)
+        head, is_cut = _head(file)
+    if head.lstrip().startswith(b"{") and _is_document(head) and (rows := _unwrapped(file, scratch)):
+        file, packing = rows, _PLAIN
         head, is_cut = _head(file)
     text = codecs.getincrementaldecoder("utf-8-sig")().decode(head)
     lines = text.splitlines()
@@ -255,7 +264,7 @@ def _head(path: Path) -> tuple[bytes, bool]:
     """Return a text file's first lines, and whether more may follow. Raises MarketDataError for an overlong line."""
     with open_unpacked(path) as stream:
         head = piece = stream.read(_HEAD_BYTES)
-        if _is_array(head):
+        if _is_document(head):
             return head, len(piece) == _HEAD_BYTES
         while len(piece) == _HEAD_BYTES and max(head.count(b"\n"), head.count(b"\r")) < _HEAD_LINES_MIN:
             head += (piece := stream.read(_HEAD_BYTES))
@@ -290,6 +299,34 @@ def _check_nesting(text: str) -> None:
         depth += (token in "[{") - (token in "]}")
         if depth > NESTING_MAX:
             raise Unrecognised(f"the file's JSON is nested deeper than the limit of {NESTING_MAX} levels", _JSON_REMEDY)
+
+
+def _unwrapped(file: Path, scratch: Path) -> Path | None:
+    """Copy the rows of a file like `{"data": [...]}` to `scratch`. Return None if the file is not of that kind."""
+    with open_unpacked(file) as stream:
+        try:
+            found = dict(_arrays_of_rows(stream.read()))
+        except (msgspec.DecodeError, RecursionError):
+            return None
+    if len(found) > 1:
+        problem = f"the JSON object holds several lists of rows: {named(list(found))}"
+        raise Unrecognised(problem, "Save each instrument's rows in a file of its own, and give the folder")
+    if not found:
+        return None
+    copy = Path(tempfile.mkdtemp(dir=scratch)) / "rows.json"
+    copy.write_bytes(found.popitem()[1])
+    return copy
+
+
+def _arrays_of_rows(document: bytes | memoryview, prefix: str = "") -> Iterator[tuple[str, memoryview]]:
+    """Yield the path and the text of each array of rows in a JSON object, without decoding the rows."""
+    members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
+    for key, member in members.items():
+        text = memoryview(member)
+        if bytes(text[:1]) == b"{" and prefix.count(".") < NESTING_MAX:
+            yield from _arrays_of_rows(text, f"{prefix}{key}.")
+        elif _JSON_ROWS.match(text) and "columns" not in members:  # Names that stand apart would be lost.
+            yield prefix + key, text
 
 
 def _json_lines(

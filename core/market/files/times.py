@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Any, Final
 
@@ -92,12 +92,17 @@ class TimeColumn:
             if bound is not None:
                 # Local times get a day's margin here, and are filtered exactly after conversion to UTC.
                 margin = (NS_PER_DAY if sign == "<" else -NS_PER_DAY) if self.may_move else 0
-                tests.append(f"{column} {sign} {(_ns(bound) + margin) // unit}")
-                label += f" {word} {bound:%Y-%m-%d %H:%M:%S}".removesuffix(" 00:00:00")
+                tests.append(f"{column} {sign} {self._in_units(_ns(bound) + margin, unit)}")
+                included = bound - timedelta.resolution if word == "until" else bound
+                label += f" {word} {included:%Y-%m-%d %H:%M:%S}".removesuffix(" 00:00:00").removesuffix(" 23:59:59")
         # Keep rows without a time: they are later refused, or recognised as notes.
         scan = f"(SELECT * FROM {self._sheet.scan} WHERE ({' AND '.join(tests)}) IS NOT FALSE)"
         self._sheet = replace(self._sheet, scan=scan, label=label)
         return self._sheet
+
+    def _in_units(self, bound_ns: int, unit_ns: int) -> int:
+        """Round a bound up to the column's unit, so that `until=` keeps the row at its very time."""
+        return bound_ns // unit_ns if self._choices.as_version_8 else -(-bound_ns // unit_ns)
 
     def outside_span(self, times: NDArray[np.int64]) -> NDArray[np.bool_]:
         """Return a mask of the UTC `times` that lie outside the time range that the user chose.

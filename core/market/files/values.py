@@ -15,7 +15,7 @@ _SHORT_YEAR: Final = r"([0-47-9]\d|69)"
 """The years 1969 to 2049. A history that begins earlier is refused, instead of being continued in the future."""
 _SHAPES: Final = {
     "year-first": (r"(\d{4})[-/.](\d{1,2})[-/.](\d{1,2})", "ymd"),
-    "together": (r"(\d{4})(\d{2})(\d{2})", "ymd"),
+    "together": (r"(\d{4})(\d{2})(\d{2})(?:\.0+)?", "ymd"),
     "day-first": (r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", "dmy"),
     "month-first": (r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", "mdy"),
     "short day-first": (r"(\d{1,2})[-/.](\d{1,2})[-/.]" + _SHORT_YEAR, "dmy"),

@@ -23,6 +23,8 @@ class Beginning:
     """Opens, highs and lows are also read beside a close that is named `Price` or `Last`."""
     checks_data: bool
     """Every data file of a folder and any subset of a bar's columns is read, and doubtful data is refused."""
+    reads_whole_days: bool
+    """Daily bars are matched by their day, `until=` includes its date, and more names of columns are known."""
     resolves_symbols: bool
     """`starting_holdings` may name a symbol in any case, with or without a slash."""
     may_lack_spread: bool
@@ -47,6 +49,7 @@ def beginning_of(first_rules: int) -> Beginning:
         reads_whole_data=first_rules >= rule_history.RULES_OF_WHOLE_DATA,
         reads_bars_without_close=first_rules >= rule_history.RULES_OF_STOPS,
         checks_data=first_rules >= rule_history.RULES_OF_CHECKED_DATA,
+        reads_whole_days=first_rules >= rule_history.RULES_OF_WHOLE_DAYS,
         resolves_symbols=first_rules >= rule_history.RULES_OF_SYMBOL_SPELLING,
         may_lack_spread=first_rules >= rule_history.RULES_OF_STRATEGY_STATE,
         starts_with_account=first_rules >= rule_history.RULES_OF_WHOLE_ACCOUNT,

@@ -142,3 +142,17 @@ def test_fine_lots_keep_the_order_step_and_leave_the_account_room_to_grow(tick, 
     units = with_fine_lots(Instruments(("A",), tick, step), cash)
     assert units.lot_sizes == (lot,)
     assert scale_of(units).order_step(0) == Decimal(str(step))
+
+
+@pytest.mark.parametrize("factor", [1e-14, 1e-5, 0.01, 1e12])
+def test_the_unit_of_a_price_changes_neither_its_precision_nor_the_worth_of_a_lot(
+    tmp_path: Path, factor: float
+) -> None:
+    prices = np.array([2.31457, 2.5, 2.40001]) * factor
+    lines = (f"2024-01-0{day},{price:.6g},60416.14" for day, price in enumerate(prices, 1))
+    (tmp_path / "a.csv").write_text("\n".join(["date,A,B", *lines]), encoding="utf-8")
+    data = load_market(tmp_path / "a.csv", wanted=Wanted(steps_min=2, for_trading=True, fine_ticks=True))
+    np.testing.assert_allclose(data.closes(0, 3), [prices, [60416.14] * 3], rtol=1e-12)
+    ticks = data.events.closes(0, 3)
+    assert 1e6 <= ticks.min() <= ticks.max() <= 1 << PRICE_BITS
+    assert ticks.max() * data.spec.quantum <= 1e6 / LOTS_OF_CASH

@@ -293,8 +293,8 @@ def test_steps_that_not_all_share_are_left_out_or_filled(tmp_path: Path) -> None
 def test_a_span_of_a_longer_recording(tmp_path: Path, sheet: Sheet, suffix: str) -> None:
     path = sheet.write(tmp_path / f"mine{suffix}")
     whole = load_market(path)
-    start, stop = (str(whole.ts_ns[row].astype("datetime64[ns]")) for row in (100, 400))
-    span = f"from={start[:19]},until={stop[:19]}"
+    start, last = (str(time.astype("datetime64[ns]")) for time in (whole.ts_ns[100], whole.ts_ns[400] - 1000))
+    span = f"from={start[:19]},until={last[:26]}"
     found = load_market(path, reading=span)
     # a second of trades is complete at its end
     rows = slice(100, 400) if sheet.header[0] == "date" else slice(101, 401)
@@ -311,9 +311,9 @@ def test_more_rows_than_memory_holds_are_refused_with_the_way_out(
     monkeypatch.setattr(load, "usable_memory_bytes", lambda: 700 * load._BYTES_A_ROW)
     for suffix in (".csv", ".parquet"):
         path = panel(600).write(tmp_path / f"mine{suffix}")
-        with pytest.raises(MarketDataError, match=r"1,800 rows are too many: .* from=2024-01-01,until=2024-02-01"):
+        with pytest.raises(MarketDataError, match=r"1,800 rows are too many: .* from=2024-01-01,until=2024-01-31"):
             load_market(path)
-        assert load_market(path, reading="from=2020-06-01,until=2020-12-31").spec.steps_total == 213
+        assert load_market(path, reading="from=2020-06-01,until=2020-12-31").spec.steps_total == 214
 
 
 def test_too_few_common_steps_are_refused_with_the_instruments_that_cost_them(tmp_path: Path) -> None:

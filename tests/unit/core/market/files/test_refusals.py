@@ -284,3 +284,37 @@ def test_two_spellings_of_one_name(tmp_path: Path, other: str) -> None:
 def test_a_wide_table_has_the_numbers_of_a_close(tmp_path: Path, cell: str) -> None:
     for header in ("close", "Gold"):
         assert closes(read(write(tmp_path / "a.csv", header, lambda _: cell))) == pytest.approx(2087.75)
+
+
+@pytest.mark.parametrize(
+    ("name", "figure"),
+    [
+        ("Dividend", lambda row: 2 + row / 900),
+        ("PE10", lambda row: WALK[row] / 5),
+        ("RSI", lambda row: WALK[-row] / 2),
+        ("UNRATE", lambda row: 4 + row // 30 / 10),
+        ("Gewinn je Aktie", lambda row: 5 + row / 300),
+        ("Transactions", lambda row: 900 + row * 7919 % 101),
+    ],
+)
+def test_a_figure_is_not_traded(tmp_path: Path, name: str, figure: Callable[[int], float]) -> None:
+    path = write(tmp_path / "index.csv", f"Level,{name}", lambda row: f"{WALK[row]},{figure(row):.4f}")
+    with pytest.raises(MarketDataError, match=f"look like figures.*: {name}. Set data_reading to price=Level"):
+        read(path)
+    data = read(path, "price=Level")
+    assert (data.spec.symbols, list(data.columns)) == (("INDEX",), [name])
+    stored = read(path, "layout=wide").spec.traded
+    assert load_market(path, stored, wanted=NEW).spec.symbols == stored.symbols
+
+
+def test_a_file_of_figures_is_not_traded_beside_one_of_prices(tmp_path: Path) -> None:
+    write(tmp_path / "a.csv", "close", WALK.__getitem__)
+    write(tmp_path / "b.csv", "Dividend", lambda row: 2)
+    with pytest.raises(MarketDataError, match="without=Dividend"):
+        read(tmp_path)
+    assert read(tmp_path, "without=Dividend").spec.symbols == ("A",)
+
+
+def test_a_ticker_may_move_unlike_a_price(tmp_path: Path) -> None:
+    path = write(tmp_path / "a.csv", "MA,BIL,USDC-USD", lambda row: f"{WALK[row]},{90 + row / 100},{1 + row % 2 / 1e4}")
+    assert len(read(path, "currency=same").spec.symbols) == 3
