@@ -15,6 +15,7 @@ from typing import Final
 
 import numpy as np
 
+from core.session.project.importing import project_modules
 from core.strategy.api import Strategy
 
 _OUTSIDE: Final = frozenset(
@@ -69,7 +70,7 @@ def _has_effects(kind: type[Strategy], instance: Mapping[str, object] | None) ->
     if instance is None:
         attributes = {name for name, value in members if not isinstance(value, Hashable)}
     pending = [value for name, value in members if name in ("signals", "all_signals")]
-    modules = {getattr(each, "__module__", None) for each in (*classes, *pending)}
+    modules = {getattr(each, "__module__", None) for each in (*classes, *pending)} | set(project_modules())
     visited: set[FunctionType] = set()
     while pending:
         found = pending.pop()
@@ -83,7 +84,12 @@ def _has_effects(kind: type[Strategy], instance: Mapping[str, object] | None) ->
                 return True
             if instance is not None and _assigns_to_self(code):
                 return True
-            pending += variables.values()
+            for name, value in variables.items():
+                pending.append(value)
+                if name in code.co_freevars and isinstance(value, FunctionType):  # a function that it wraps
+                    modules.add(value.__module__)
+                elif inspect.ismodule(value) and value.__name__ in modules:
+                    pending += map(vars(value).get, code.co_names)
             pending += [value for name, value in members if name in code.co_names]
     return False
 
