@@ -138,16 +138,19 @@ def with_fine_ticks(units: Instruments, ranges: Sequence[PriceRange], cash: floa
     return replace(units, tick_size=0.0, tick_sizes=tuple(float(f"1e-{_places(tick) + places}") for _, tick in each))
 
 
-def with_scaled_units(units: Instruments, ranges: Sequence[PriceRange], wanted: Wanted) -> Instruments:
+def with_scaled_units(
+    units: Instruments, ranges: Sequence[PriceRange], wanted: Wanted, *, has_trades: bool
+) -> Instruments:
     """Trade lots against ticks where a price has too few or too many ticks, so that its unit does not matter.
 
     A token at 0.00002 thus gets the ticks of a share at 2, in lots of 100,000. Lots that the user set are kept.
     """
+    ticks_min = _FINE_TICKS // 10 if has_trades else _FINE_TICKS  # A coarser lot would round each trade's quantity.
     chosen = chosen_lots(units.symbols, wanted)
     ticks = list(units.tick_sizes)
     for at, prices in enumerate(ranges):
         if at not in chosen:
-            fine = math.floor(math.log10(prices.lowest / _FINE_TICKS))
+            fine = math.floor(math.log10(prices.lowest / ticks_min))
             finest = math.ceil(math.log10(prices.highest / (1 << PRICE_BITS)))
             ticks[at] = max(min(ticks[at], float(f"1e{fine}")), float(f"1e{finest}"))
     if tuple(ticks) == units.tick_sizes:

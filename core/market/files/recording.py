@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import numpy as np
 from numpy.typing import NDArray
@@ -61,8 +62,9 @@ class Recording:
         if self.tick_size or not wanted.fine_ticks:
             return units
         units = with_fine_ticks(units, ranges, wanted.cash)
+        scaled = partial(with_scaled_units, units, wanted=wanted, has_trades=recorded_lots is not None)
         # `ranges` may be the common range, which suffices to see that nothing needs scaling. `each` sorts all prices.
-        return units if with_scaled_units(units, ranges, wanted) is units else with_scaled_units(units, each(), wanted)
+        return units if scaled(ranges) is units else scaled(each())
 
 
 def finish(

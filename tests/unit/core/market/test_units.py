@@ -156,3 +156,10 @@ def test_the_unit_of_a_price_changes_neither_its_precision_nor_the_worth_of_a_lo
     ticks = data.events.closes(0, 3)
     assert 1e6 <= ticks.min() <= ticks.max() <= 1 << PRICE_BITS
     assert ticks.max() * data.spec.quantum <= 1e6 / LOTS_OF_CASH
+
+
+def test_trades_with_nearly_enough_ticks_keep_their_quantities(tmp_path: Path) -> None:
+    lines = (f"{1_700_000_000 + second},2600.01,0.0013" for second in range(3))
+    (tmp_path / "a.csv").write_text("\n".join(["time,price,quantity", *lines]), encoding="utf-8")
+    data = load_market(tmp_path / "a.csv", wanted=Wanted(steps_min=2, for_trading=True, fine_ticks=True))
+    assert data.spec.quantity(data.events.bars(0).volume).tolist() == [0.0013]
