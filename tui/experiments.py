@@ -12,7 +12,7 @@ from typing import Any
 from core.model.loop import function_of
 from core.model.text.plain_text import age
 from core.model.toggles import OwnSwitch, Toggles
-from core.observe.analysis.designs import Design, pair_design, toggle_design
+from core.observe.analysis.designs import Design, chosen_design, pair_design, toggle_design
 from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
 from core.observe.analysis.interleaved import InterleavedExperiment, Plan
@@ -93,12 +93,11 @@ class Experiments:
                 if values["ended_ns"] > known_ns:
                     self._ended.append(from_off_to_on(from_dict(values)))
 
-    def start(self, view: View, keys: tuple[str, ...], now_ns: int) -> Started:
-        """Create an experiment on `keys` and make it the running one. Raises ValueError if a key is not a toggle."""
-        return self.start_design(view, toggle_design(view.snapshot.toggles, keys), keys, now_ns)
-
-    def start_design(self, view: View, design: Design, keys: tuple[str, ...], now_ns: int) -> Started:
-        """Create an experiment with a `design` for the chosen `keys`, and make it the running one."""
+    def start(
+        self, view: View, keys: tuple[str, ...], now_ns: int, sides: Mapping[str, tuple[Toggles, Toggles]] | None = None
+    ) -> Started:
+        """Create an experiment on `keys`, with the values in `sides` if given, and make it the running one."""
+        design = chosen_design(view.snapshot.toggles, keys, sides or {})
         projection = Projection(nan, "")
         if is_projected(design, view.snapshot.toggles, keys):
             projection = project(view, keys)
@@ -106,9 +105,9 @@ class Experiments:
         plan = swarm_plan(cycles) if view.snapshot.loop.is_swarm else plan_for(cycles)
         return self._start(view, design, plan, projection=projection, now_ns=now_ns)
 
-    def start_settling(self, view: View, before: Toggles, now_ns: int, *, after: Toggles | None = None) -> Started:
-        """Create and start a short experiment that compares `before` with `after`, by default the current toggles."""
-        design = replace(pair_design(before, after or view.snapshot.toggles), original=view.snapshot.toggles)
+    def start_settling(self, view: View, before: Toggles, now_ns: int, *, after: Toggles) -> Started:
+        """Create and start a short experiment that compares `before` with `after`."""
+        design = replace(pair_design(before, after), original=view.snapshot.toggles)
         plan = settling_plan(view.snapshot.cycles, design.cells)
         return self._start(view, design, plan, projection=Projection(nan, ""), now_ns=now_ns)
 

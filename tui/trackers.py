@@ -31,7 +31,6 @@ from core.observe.analysis.statistics import (
 )
 from core.observe.client.swarm_facts import StrategyRecovery
 from core.timing.profile.messages import profiled_cycles_text
-from tui.figures import bar_scale
 
 PROGRAM_TABLE_NS: Final = 500_000_000
 HISTORY_S = 600
@@ -261,7 +260,7 @@ def _end_ns(record: CycleRecord) -> int:
 
 
 class Rates:
-    """Figures sampled once per second: message rates by node, equity, and failures of the user's strategies."""
+    """Figures sampled once per second: message rates by node, and failures of the user's strategies."""
 
     def __init__(self) -> None:
         self._at_ns = 0
@@ -269,7 +268,6 @@ class Rates:
         self._seconds: deque[dict[int, NodeSecond]] = deque(maxlen=NODE_HISTORY_S)
         self.seconds: tuple[dict[int, NodeSecond], ...] = ()
         self.messages: dict[int, float] = {}
-        self.equity: tuple[float, ...] = ()
         self._asked = self._answered = 0
         self._recovery = StrategyRecovery()
         self.strategies_silent = self.strategies_recovered = False
@@ -294,8 +292,6 @@ class Rates:
             if count >= self._counts.get(node, count + 1)
         }
         self._at_ns, self._counts = at_ns, counts
-        if snapshot.cycles_total:
-            self.equity = (*self.equity[1 - HISTORY_S :], snapshot.equity)
         self._seconds.append(
             {
                 node.node: NodeSecond(self.messages.get(node.node), node.lag_entries)
@@ -319,10 +315,7 @@ class SpanFigures:
 
     def __init__(self) -> None:
         self.table = span_table(())
-        self.scale_ms = 1.0
-        """The axis scale. It changes only if a span's p99 exceeds it, or every p99 falls to about half of it."""
-        self.round_ms = (0.0, 0.0)
-        """The p50 and p99 of a consensus round."""
+        self.round_p50_ms = 0.0
         self.rounds_per_cycle: int | None = None
         self.path: OrderPath | None = None
         self.heavy: HeavyCycles | None = None
@@ -365,11 +358,8 @@ class SpanFigures:
         self.fills = Fills.of(chosen)
         self.pace = summarise_pace(chosen[-PACE_CYCLES:])
         self.advice = self._adviser.update(chosen, self.table, snapshot)
-        self.round_ms = round_latency_ms(chosen, _CONSENSUS)
+        self.round_p50_ms, _ = round_latency_ms(chosen, _CONSENSUS)
         self.rounds_per_cycle = median_low(record.rounds for record in chosen) if chosen else None
-        longest = max(row.p99_ms for row in self.table.rows[1:])
-        if chosen and (longest > self.scale_ms or longest < self.scale_ms * 0.55):
-            self.scale_ms = bar_scale(longest)
 
     def _are_gains_recent(self, chosen: Sequence[CycleRecord]) -> bool:
         """Return whether the gains cover nearly the cycles `chosen`. A replay costs too much for every refresh."""

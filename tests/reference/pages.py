@@ -9,14 +9,13 @@ from collections.abc import Iterable, Iterator
 from core.commands.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP, add_settings_flags
 from core.commands.usage.overview import GROUPS
 from core.model.spans import DEPTH, MEANING, NAMES
-from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
+from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, word_of
 from core.model.trade_changes import CUT, NOT_SENT, REJECTED, UNFILLED, known_changes
 from core.session.settings import ENVIRONMENT_PREFIX, RETIRED_SETTINGS, Settings
 from core.session.settings.risk_limits import STRATEGY_DEFAULTS
 from tests.bench import commands as bench_commands
 from tui.cli.commands import build_parser
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, SCREENS
-from tui.widgets.toggles import value_word
 
 
 def reference() -> str:
@@ -65,7 +64,7 @@ def monitor_page() -> str:
     lines += ["", "## Toggles", "", "| key | | baseline (`0`) | optimised (`9`) |", "|---|---|---|---|"]
     for each in KEY_GROUPS["Toggles"]:
         if each.key in FIELD_OF_KEY:
-            values = f"{value_word(BASELINE, each.key)} | {value_word(OPTIMISED, each.key)}"
+            values = f"{word_of(BASELINE, each.key)} | {word_of(OPTIMISED, each.key)}"
             lines.append(f"| `{each.key}` | {_sentence(each.text)} | {values} |")
     for title, keys in (("Presets", KEY_GROUPS["Toggles"]), *list(KEY_GROUPS.items())[1:]):
         lines += ["", f"## Keys: {title.lower()}", "", "| key | |", "|---|---|"]

@@ -59,7 +59,7 @@ def write_profile(folder: Path, stacks_ms: dict[str, float], cycles: int = 10, *
     ]
     whole_ms = sum(stacks_ms.values())
     values = {"cycles": cycles, "decisions": 200, "sampled_ms": 2 * whole_ms, "unsampled_ms": whole_ms}
-    values |= {"sampled_stages_ms": {}, "not_sampled": {}, "toggles": BASELINE.as_dict()} | summary
+    values |= {"not_sampled": {}, "toggles": BASELINE.as_dict()} | summary
     folder.mkdir(parents=True, exist_ok=True)
     session = {"frame_records": records, SUMMARY_FIELD: ProfileSummary(**values)}
     (folder / "profile.pyisession").write_bytes(msgspec.json.encode(session))

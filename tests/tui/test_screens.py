@@ -484,7 +484,7 @@ def test_a_past_view_has_its_predicted_gains_for_as_long_as_its_cycles_are_kept(
 
 def test_results_of_experiments_are_not_packed_anew_each_second():
     session, history = FakeSession(seed=1, cycles=5), ViewHistory()
-    first = ExperimentState((), "first", False, 0, 0, 1.0, 0, 0, None, "stopped by hand", Projection(1.0, ""), 1, 2, ())
+    first = ExperimentState((), "first", False, 0, 0, 0, None, "stopped by hand", Projection(1.0, ""), 1, 2, ())
     running = replace(first, label="second", running=True)
     history.add(ViewBuilder().update(session.snapshot(), session.now_ns, experiments=(first, running)))
     past = history.at(0)

@@ -22,7 +22,7 @@ from tui.actions.profile import ProfileControl
 from tui.actions.toggles import ToggleControl
 from tui.actions.tuning import TuningControl
 from tui.dialogs.experiment import ExperimentDialog, SwarmExperimentDialog, WorseFillsDialog
-from tui.dialogs.new_code import after_warning, before_running, before_switching_to
+from tui.dialogs.new_code import act_if_confirmed, after_warning, before_running, before_switching_to
 from tui.dialogs.venue import ask_first, consensus_risk
 from tui.experiments import Experiments, Started, plan_words, project
 from tui.monitor_base import MonitorBase, said_of
@@ -164,8 +164,7 @@ class ExperimentControl:
         if obstacle := self._experiment_obstacle("a"):  # the palette can open over the dialog and change toggles
             self._app.say(obstacle)
         else:
-            design = chosen_design(self._app.live.snapshot.toggles, keys, sides)
-            self._launch_experiment(self._experiments.start_design(self._app.live, design, keys, self._app.clock_ns()))
+            self._launch_experiment(self._experiments.start(self._app.live, keys, self._app.clock_ns(), sides))
 
     def _launch_experiment(self, started: Started) -> None:
         self.work = self._app.run_worker(
@@ -222,15 +221,8 @@ class ExperimentControl:
 
     def _after_fill_warning(self, state: ExperimentState, toggles: Toggles, keep: Callable[[], object]) -> None:
         """Call `keep`, but ask first if the experiment found that `toggles` delay or lose fills."""
-
-        def answered(is_confirmed: bool | None) -> None:
-            if is_confirmed:
-                keep()
-
-        if harm := harm_of_keeping(state, toggles):
-            self._app.push_screen(WorseFillsDialog(harm), answered)
-        else:
-            keep()
+        harm = harm_of_keeping(state, toggles)
+        act_if_confirmed(self._app, WorseFillsDialog(harm) if harm else None, keep)
 
     def _accept(self, started: Started, toggles: Toggles) -> None:
         if self._experiments.running is None:  # it ended while a warning was open

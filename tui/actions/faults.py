@@ -46,10 +46,8 @@ class FaultControl:
 
     def _order_fault(self, ordered: Ordered | None) -> None:
         if ordered is not None:
-            ask_first(self._app, ordered.question, partial(self._start_fault, ordered))
-
-    def _start_fault(self, ordered: Ordered) -> None:
-        self._app.start_work(partial(self._switch_fault, ordered), group="faults")
+            switch = partial(self._switch_fault, ordered)
+            ask_first(self._app, ordered.question, partial(self._app.start_work, switch, group="faults"))
 
     async def _switch_fault(self, ordered: Ordered) -> None:
         try:

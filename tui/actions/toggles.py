@@ -195,10 +195,8 @@ class ToggleControl:
             question = "Give up control? Any operator may then change the swarm."
         else:
             question = "Take control? Other operators' toggles, experiments and faults are then refused."
-        ask_first(self._app, question, partial(self._start_change_of_control, mine))
-
-    def _start_change_of_control(self, mine: bool) -> None:
-        self._app.start_work(partial(self._change_control, mine), group="control", exclusive=True)
+        change = partial(self._change_control, mine)
+        ask_first(self._app, question, partial(self._app.start_work, change, group="control", exclusive=True))
 
     async def _change_control(self, mine: bool) -> None:
         try:

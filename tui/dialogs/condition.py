@@ -25,7 +25,7 @@ class ConditionDialog(ModalScreen[Condition | None]):
 
     BINDINGS: ClassVar[list[BindingType]] = [
         *(Binding(str(number), f"choose({number})", each.value) for number, each in enumerate(CONDITIONS)),
-        Binding("escape,q", "cancel", "cancel"),
+        Binding("escape,q", "dismiss", "cancel"),
     ]
 
     def __init__(self, current: Condition) -> None:
@@ -52,9 +52,6 @@ class ConditionDialog(ModalScreen[Condition | None]):
 
     def action_choose(self, number: int) -> None:
         self.dismiss(CONDITIONS[number])
-
-    def action_cancel(self) -> None:
-        self.dismiss(None)
 
 
 def _columns(name: str, effect: str, keys: str) -> str:

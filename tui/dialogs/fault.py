@@ -70,7 +70,7 @@ class FaultDialog(ModalScreen[Ordered | None]):
         *(Binding(str(node), f"node({node})", f"node {node}") for node in range(10)),
         *(Binding(key, f"fault('{key}')", words) for key, (_, words) in (FAULTS | LIVE_FAULTS).items()),
         Binding("g", "kill_gateway", "kill the active gateway"),
-        Binding("escape,q", "cancel", "cancel"),
+        Binding("escape,q", "dismiss", "cancel"),
     ]
 
     def __init__(
@@ -129,6 +129,3 @@ class FaultDialog(ModalScreen[Ordered | None]):
     def action_kill_gateway(self) -> None:
         if self._gateway is not None:
             self.dismiss(Ordered(self._gateway.id, KILL))
-
-    def action_cancel(self) -> None:
-        self.dismiss(None)

@@ -90,19 +90,19 @@ class QuitDialog(ModalScreen[Answer]):
         Binding("c,escape,q", "answer('cancel')", "cancel"),
     ]
 
-    def __init__(self, owns_swarm: bool, may_stop: bool, swarm: SwarmSnapshot | None = None) -> None:
+    def __init__(self, owns_swarm: bool, may_stop: bool, swarm: SwarmSnapshot) -> None:
         """The stop option is offered only if `may_stop`. `swarm` is the current snapshot."""
         super().__init__()
-        self._program = None if swarm is None else swarm.program
-        self._has_stopped = swarm is not None and swarm.run_state is RunState.STOPPED
+        self._program = swarm.program
+        self._has_stopped = swarm.run_state is RunState.STOPPED
         if self._program is not None:
             self._has_stopped = self._program.state is ProgramState.ENDED
         self._owns_swarm = owns_swarm and not self._has_stopped
         self._may_stop = may_stop and not self._has_stopped
-        self._trading = TradingState.ACTIVE if swarm is None else swarm.trading
-        self._positions = "" if swarm is None else open_positions(swarm)
-        self._stops = [] if swarm is None else _stop_lines(swarm)
-        self._may_rest = swarm is not None and _may_rest(swarm)
+        self._trading = swarm.trading
+        self._positions = open_positions(swarm)
+        self._stops = _stop_lines(swarm)
+        self._may_rest = _may_rest(swarm)
 
     def _about_program(self, program: ProgramStatus) -> ComposeResult:
         with titled_box("Leave"):

@@ -33,10 +33,8 @@ KEY_CELLS = 7
 class TourScreen(ModalScreen[None]):
     """The one-page introduction. Any key or click closes it; `?` also opens the help."""
 
-    def __init__(
-        self, name: str | None = None, id: str | None = None, classes: str | None = None, *, is_swarm: bool = True
-    ) -> None:
-        super().__init__(name, id, classes)
+    def __init__(self, *, is_swarm: bool = True) -> None:
+        super().__init__()
         self._is_swarm = is_swarm
 
     def compose(self) -> ComposeResult:

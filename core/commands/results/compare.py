@@ -20,7 +20,6 @@ from core.model.text.plain_text import duration, is_plain_ms
 from core.model.toggles import SWITCH_OF_KEY, Toggles, in_words, listed, parse_toggles
 from core.observe.analysis.bootstrap import PairedRatio
 from core.observe.analysis.changed_spans import enclosing_spans
-from core.observe.analysis.direction import inverse
 from core.observe.analysis.ratios import ratio_text
 from core.observe.analysis.stages import plain_name
 from core.observe.ledger.profit import ProfitVerdict, equity_curve, profit_difference
@@ -155,7 +154,7 @@ def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
     """Return `means` for the JSON result. Like those of the spans, the ratios are after ÷ before."""
 
     def bounds(ratio: PairedRatio | None) -> dict[str, float | None]:
-        return dict.fromkeys(("ratio", "low", "high")) if ratio is None else asdict(inverse(ratio))
+        return dict.fromkeys(("ratio", "low", "high")) if ratio is None else asdict(ratio.inverse())
 
     cycle = {"before_ms": means.before_ms, "after_ms": means.after_ms, **bounds(means.ratio)}
     values: dict[str, Any] = {"mean_cycle": cycle | {"slowdown": means.is_slower(threshold)}, "fills": None}

@@ -13,9 +13,7 @@ from math import inf, isinf, sqrt
 import numpy as np
 from numpy.typing import NDArray
 
-from core.observe.analysis.bootstrap import PairedRatio
-
-CONFIDENCE = 0.95
+from core.observe.analysis.bootstrap import CONFIDENCE, PairedRatio
 
 PRIOR_VARIANCE = 10.0
 """Prior variance of the effect, in units of the noise variance. Any value is valid; this one gives the narrowest
@@ -38,18 +36,11 @@ def standard_errors(size: float, freedom: int, confidence: float = CONFIDENCE) -
     return sqrt(freedom * (bound - 1.0) / (1.0 - bound / widened))
 
 
-def watched_ratios(log_ratios: NDArray[np.float64]) -> list[PairedRatio]:
-    """Estimate a ratio for each column of `log_ratios`, with an interval that may be checked after every replicate.
-
-    log_ratios: float64 (replicates, columns), each log(first time / second time). With fewer than three replicates the
-    intervals range from 0 to infinity.
-    """
-    n = log_ratios.shape[0]
-    return ratios_within(log_ratios, standard_errors(n, n - 1))
-
-
 def ratios_within(log_ratios: NDArray[np.float64], errors: float) -> list[PairedRatio]:
-    """Estimate a ratio for each column of `log_ratios`, with an interval of this many standard errors either way."""
+    """Estimate a ratio for each column of `log_ratios`, with an interval of this many standard errors either way.
+
+    log_ratios: float64 (replicates, columns), each log(first time / second time).
+    """
     n = log_ratios.shape[0]
     mean = log_ratios.mean(axis=0)
     if isinf(errors):

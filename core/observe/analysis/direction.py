@@ -11,7 +11,6 @@ from dataclasses import replace
 from math import nan
 
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles, changed_keys
-from core.observe.analysis.bootstrap import PairedRatio
 from core.observe.analysis.designs import pair_design
 from core.observe.analysis.experiment_log import ExperimentState, label_of
 from core.observe.analysis.interleaved import Place, Result, SpanResult
@@ -23,11 +22,6 @@ def goes_back(first: Toggles, second: Toggles) -> bool:
     """Return whether at least one toggle changes, and all changes go to a nominally slower value, such as on to off."""
     changed = changed_keys(first, second)
     return bool(changed) and all(rank(second, key) < rank(first, key) for key in changed)
-
-
-def inverse(ratio: PairedRatio) -> PairedRatio:
-    """Return the reciprocal ratio (second / first) with its interval."""
-    return ratio.inverse()
 
 
 def from_off_to_on(state: ExperimentState, switches: Sequence[OwnSwitch] = ()) -> ExperimentState:
@@ -60,7 +54,9 @@ def _turned_state(state: ExperimentState) -> ExperimentState:
 def _turned(result: Result) -> Result:
     design = pair_design(*result.design.cells[::-1])
     contrasts = tuple(
-        replace(each, contrast=design.contrasts[0], ratio=inverse(each.ratio), fills=each.fills and each.fills.turned())
+        replace(
+            each, contrast=design.contrasts[0], ratio=each.ratio.inverse(), fills=each.fills and each.fills.turned()
+        )
         for each in result.contrasts
     )
     return replace(
@@ -71,13 +67,13 @@ def _turned(result: Result) -> Result:
         spans=tuple(map(_turned_span, result.spans)),
         cell_ms=result.cell_ms[::-1],
         p99_ms=result.p99_ms[::-1],
-        p99_ratio=None if result.p99_ratio is None else inverse(result.p99_ratio),
+        p99_ratio=result.p99_ratio and result.p99_ratio.inverse(),
         processor=None if result.processor is None else _turned_use(result.processor),
     )
 
 
 def _turned_use(use: ProcessorUse) -> ProcessorUse:
-    ratio = None if use.cpu_ratio is None else inverse(use.cpu_ratio)
+    ratio = use.cpu_ratio and use.cpu_ratio.inverse()
     return replace(use, cpu_ms=use.cpu_ms[::-1], cpu_ratio=ratio, waiting_share=use.waiting_share[::-1])
 
 
@@ -88,8 +84,8 @@ def _turned_span(span: SpanResult) -> SpanResult:
         second_ms=span.first_ms,
         first_own_ms=span.second_own_ms,
         second_own_ms=span.first_own_ms,
-        ratio=None if span.ratio is None else inverse(span.ratio),
+        ratio=span.ratio and span.ratio.inverse(),
         first_whole_ms=span.second_whole_ms,
         second_whole_ms=span.first_whole_ms,
-        whole_ratio=None if span.whole_ratio is None else inverse(span.whole_ratio),
+        whole_ratio=span.whole_ratio and span.whole_ratio.inverse(),
     )

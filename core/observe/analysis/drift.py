@@ -66,11 +66,10 @@ class Look:
 class DriftTracker:
     """Watches a swarm's cycles for drift. A change of toggles, condition or leader resets the reference."""
 
-    def __init__(self, window_cycles: int = WINDOW_CYCLES, seed: int = 0, since_ns: int = 0) -> None:
+    def __init__(self, window_cycles: int = WINDOW_CYCLES, since_ns: int = 0) -> None:
         """Ignore cycles that began before `since_ns`, a Unix timestamp."""
         self._window_cycles = window_cycles
         self._since_ns = since_ns
-        self._seed = seed
         self._last_cycle = 0
         self._place: tuple[Toggles, int, Condition] | None = None
         self._seen = 0
@@ -79,8 +78,6 @@ class DriftTracker:
         self._sides: list[int] = []
         self.look: Look | None = None
         """The latest comparison; None until the reference and one window are complete."""
-        self.looks = 0
-        """Number of comparisons since the reference was taken."""
 
     def update(self, cycles: Sequence[CycleRecord]) -> Look | None:
         """Process the new records in `cycles` (oldest first) and return the latest comparison."""
@@ -100,7 +97,7 @@ class DriftTracker:
         if place != self._place:
             self._place, self._seen = place, 0
             self._reference, self._window, self._sides = [], [], []
-            self.look, self.looks = None, 0
+            self.look = None
         self._seen += 1
         if self._seen <= WARM_UP_CYCLES:
             return
@@ -114,8 +111,7 @@ class DriftTracker:
 
     def _judge(self) -> None:
         now, then = (np.array([r.wall_ms for r in records]) for records in (self._window, self._reference))
-        self.looks += 1
-        shift = median_ratio(now, then, seed=self._seed + self._last_cycle, confidence=CONFIDENCE)
+        shift = median_ratio(now, then, seed=self._last_cycle, confidence=CONFIDENCE)
         side = 0
         if shift.low > 1.0 and shift.ratio >= 1.0 + SHIFT_MIN:
             side = 1

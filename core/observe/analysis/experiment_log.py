@@ -44,8 +44,6 @@ class ExperimentState:
     label: str
     running: bool
     replicates: int
-    replicates_max: int
-    progress: float
     discarded: int
     started_again: int
     result: Result | None
@@ -145,8 +143,6 @@ def state_of(
         label=label_of(design.keys, design.cells[0], design.cells[1] if two else None, switches) or "A/A",
         running=not ended_ns,
         replicates=experiment.replicates,
-        replicates_max=experiment.plan.replicates_max,
-        progress=experiment.progress,
         discarded=experiment.discarded,
         started_again=experiment.started_again,
         result=found,
@@ -248,14 +244,11 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
     ratio_max = inf if projection["ratio_max"] is None else _typed(projection["ratio_max"], float)
     keys = _typed(values["keys"], tuple[str, ...])
     cells = tuple(toggles_from_dict(_typed(cell["toggles"], _Fields)) for cell in values.get("cells", ()))
-    replicates = _typed(values["replicates"], int)
     return ExperimentState(
         keys=keys,
         label=_typed(values["label"], str),
         running=False,
-        replicates=replicates,
-        replicates_max=replicates,
-        progress=1.0,
+        replicates=_typed(values["replicates"], int),
         discarded=_typed(values["cycles_discarded"], int),
         started_again=_typed(values["replicates_started_again"], int),
         result=_result_from(values, keys, cells) if _typed(values["contrasts"], list[_Fields]) else None,

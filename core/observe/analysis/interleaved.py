@@ -274,12 +274,6 @@ class InterleavedExperiment:
         return self._times.replicates
 
     @property
-    def progress(self) -> float:
-        """Finished blocks as a fraction of the maximum number, 0 to 1."""
-        blocks = self.replicates * len(self._visits) + len(self._done)
-        return blocks / (self.plan.replicates_max * len(self._visits))
-
-    @property
     def place(self) -> Place:
         return Place(self._visits, len(self._done))
 

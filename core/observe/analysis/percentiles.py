@@ -59,9 +59,6 @@ class SpanHistograms:
         self._by_setting: OrderedDict[tuple[Toggles, bool], dict[int, dict[str, Counter[int]]]] = OrderedDict()
         """Counts per bucket of `_buckets_us`, keyed by (toggles, kernels uncompiled), then by node, then by span."""
 
-    def add(self, record: CycleRecord) -> None:
-        self.add_all((record,))
-
     def add_all(self, records: Sequence[CycleRecord]) -> None:
         """Count cycles, oldest first. This is much cheaper than counting them one by one."""
         for (setting, leader), run in groupby(
@@ -149,8 +146,6 @@ class SpanHeat:
     """
 
     span: str
-    last_second: int
-    """Unix time of the last row."""
     counts: NDArray[np.uint8]
 
 
@@ -166,12 +161,8 @@ class LatencyHeat:
         self._last_second = 0
         self._spans = np.arange(len(NAMES))
 
-    def add(self, record: CycleRecord) -> None:
-        """Count one cycle in the second in which it began, unless that second is older than all retained ones."""
-        self.add_all((record,))
-
     def add_all(self, records: Sequence[CycleRecord]) -> None:
-        """Count cycles as `add` does. This is much cheaper than counting them one by one."""
+        """Count each cycle in the second in which it began, unless that second is older than all retained ones."""
         for (second, is_numpy), run in groupby(
             records, lambda each: (each.started_ns // 10**9, each.numpy_kernels > 0)
         ):
@@ -200,4 +191,4 @@ class LatencyHeat:
         compiled, in_numpy = self._counts
         counts = (compiled if compiled.any() else in_numpy)[order, NAMES.index(span)]
         counts.flags.writeable = False
-        return SpanHeat(span, self._last_second, counts)
+        return SpanHeat(span, counts)

@@ -48,10 +48,8 @@ from core.observe.client.profile.gathering import gather
 from core.observe.client.profile.timing import until_cycle_is_near
 from core.observe.client.profile_snapshot import TRACE_FILE, PairDiff, difference, take_pair, write_export, write_pair
 from core.observe.client.questions import REPLY_TIMEOUT_S, LinkLost, NotTaken, is_to_be_repeated, obeyed
-from core.observe.client.remote.stop import stop_members
 from core.session.endpoints import peer_name
 from core.session.process.waiting import wait_until
-from core.session.registry.stranded import stop_swarm
 from core.session.store import GATEWAY_ID, Session, SessionError, gateway_name
 from core.timing.cycle_trace import chrome_trace
 from core.timing.stacks import SESSION_FILE
@@ -109,15 +107,6 @@ class SwarmClient(SwarmLink):
     def _must_be_operator(self) -> None:
         if self.read_only:
             raise SessionError(READ_ONLY)
-
-    async def stop_swarm(self) -> None:
-        """Stop every process and wait until they have ended. Raises SessionError if some may still run."""
-        if self.session is not None and not self.is_remote:
-            await stop_swarm(self.session)
-        elif self.read_only:
-            raise SessionError(READ_ONLY)
-        elif left := await stop_members(self, lambda line: None):
-            raise SessionError(f"{', '.join(left)} may still be running; stop them on their hosts")
 
     # Control
 
@@ -195,15 +184,13 @@ class SwarmClient(SwarmLink):
     async def _request_leader(self, request: ControlRequest) -> Any:
         return await self._ask_leader_until_taken(request.kind, request.to_values())
 
-    async def _ask_leader_until_taken(
-        self, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S
-    ) -> Any:
+    async def _ask_leader_until_taken(self, kind: Control, values: dict[str, Any]) -> Any:
         """Send a request to the leader, retrying while that is safe. Return its response, or else an error message."""
-        reply = await self.ask_leader(kind, values, timeout_s)
+        reply = await self.ask_leader(kind, values)
         deadline = time.monotonic() + PRESS_AGAIN_S
         while is_to_be_repeated(kind, reply) and time.monotonic() < deadline:
             await asyncio.sleep(0.2)
-            reply = await self.ask_leader(kind, values, timeout_s)
+            reply = await self.ask_leader(kind, values)
         return reply
 
     async def export_profile(self, directory: Path, seconds: float) -> Path:

@@ -9,7 +9,7 @@ import socket
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import IO, Any, Protocol
+from typing import IO, Any
 
 import platformdirs
 
@@ -44,50 +44,8 @@ class PlaceNews:
     events: tuple[EventRow, ...] = ()
 
 
-class SwarmPlace(Protocol):
-    """A monitor's access to a swarm, through either a local session directory or a remote node's address."""
-
-    name: str
-    read_only: bool
-    """Whether the monitor's identity is an observer's."""
-    settings: Settings | None
-    """The session's settings; None if they must be requested from the nodes."""
-    is_remote: bool
-    """Whether the swarm's state must be requested from its members, because no local supervisor runs them all."""
-
-    def open(self) -> tuple[Identity, Roster]:
-        """Return this monitor's identity and the roster. Raises SessionError."""
-
-    def first_peers(self) -> dict[int, Address | None]:
-        """Map the id of each member to dial first to its address. None means the address in the roster."""
-
-    def read_news(self) -> PlaceNews:
-        """Return the current phase and faults, and the events since the last call."""
-
-    def add_event(self, severity: Severity, text: str) -> None:
-        """Add an event to the log that all monitors of this session directory follow."""
-
-    def note_fault(self, node: int, fault: Fault) -> None:
-        """Record an injected fault, so that all monitors of this session directory show it."""
-
-    def read_faults(self) -> dict[int, Fault]:
-        """Return the faults recorded with `note_fault`, by node."""
-
-    def signal(self, node: int, number: int) -> None:
-        """Send a signal to a node's process. Raises SessionError if it does not run on this machine."""
-
-    def keep_experiment(self, values: dict[str, Any]) -> None:
-        """Save a finished experiment."""
-
-    def kept_experiments(self) -> list[dict[str, Any]]:
-        """Return the saved experiments, oldest first. Raises OSError."""
-
-    def close(self) -> None:
-        """Release the identity that `open` reserved."""
-
-
 class LocalPlace:
-    """A session directory of this machine; its members may run on other hosts."""
+    """A session directory of this machine; its members may run on other hosts. `RemotePlace` has the same methods."""
 
     def __init__(self, session: Session, *, read_only: bool) -> None:
         self.session = session
@@ -95,6 +53,7 @@ class LocalPlace:
         self.settings: Settings | None = session.settings()
         self.read_only = read_only
         self.is_remote = session.is_remote()
+        """Whether the swarm's state must be requested from its members, because no local supervisor runs them all."""
         self._lock: IO[str] | None = None
         self._events_offset = 0
         self._opened_s = time.monotonic()
@@ -107,11 +66,13 @@ class LocalPlace:
         return identity, self.session.roster()
 
     def first_peers(self) -> dict[int, Address | None]:
+        """Map the id of each member to dial first to its address. None means the address in the roster."""
         if not self.session.is_spread():
             return dict.fromkeys((*self.session.wanted_nodes(), *self.session.gateways()))
         return dict.fromkeys(each.id for each in spread_members(self.session.roster()))
 
     def read_news(self) -> PlaceNews:
+        """Return the current phase and faults, and the events since the last call."""
         phase, ready = "", False
         state = None if self.is_remote else self.session.read_swarm()
         if state is not None:
@@ -142,6 +103,7 @@ class LocalPlace:
         return self.session.read_faults()
 
     def signal(self, node: int, number: int) -> None:
+        """Send a signal to a node's process. Raises SessionError if it does not run on this machine."""
         state = self.session.running()
         processes = state.processes if state is not None else ()
         name = gateway_name(node) if is_gateway(node) else f"node-{node}"

@@ -43,17 +43,10 @@ class Questions:
         self._replies: dict[int, tuple[int, asyncio.Future[Any]]] = {}
         self._numbers = itertools.count(1)
 
-    def awaits(self, sender: int, message: Application) -> bool:
-        """Return whether `message` is the response to a pending request that was sent to `sender`.
-
-        Checking the sender keeps a node from impersonating a gateway.
-        """
-        return message.request_id in self._replies and self._replies[message.request_id][0] == sender
-
-    def answered(self, message: Application) -> None:
-        """Resolve the request that a `Control.REPLY` belongs to."""
-        _, future = self._replies.get(message.request_id, (0, None))
-        if future is not None and not future.done():
+    def answered(self, sender: int, message: Application) -> None:
+        """Resolve the request of a `Control.REPLY`. Checking the sender keeps a node from impersonating a gateway."""
+        asked, future = self._replies.get(message.request_id, (0, None))
+        if future is not None and asked == sender and not future.done():
             future.set_result(unpack(message.body))
 
     def link_lost(self, peer: int) -> None:

@@ -29,7 +29,7 @@ class CycleSource(Protocol):
 
     @property
     def may_stop(self) -> bool:
-        """True if `stop_swarm` can end the swarm or program."""
+        """True if this monitor can end the swarm or program."""
 
     def snapshot(self) -> SwarmSnapshot:
         """Return the latest state without blocking, even while nothing is connected."""
@@ -49,9 +49,6 @@ class CycleSource(Protocol):
 
     def keep_experiment(self, values: dict[str, object]) -> None:
         """Store a finished experiment (`core.observe.analysis.experiment_log.to_dict`) with the session."""
-
-    async def stop_swarm(self) -> None:
-        """End the swarm or program."""
 
     async def close(self) -> None:
         """Disconnect; the swarm or program continues."""

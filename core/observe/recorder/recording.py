@@ -16,7 +16,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from enum import Enum
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from pathlib import Path
 from typing import Any, Final
 
@@ -510,7 +510,7 @@ class SessionRecording:
             toggles=cycles[-1].toggles if cycles else state.toggles,
             events=(*map(event_from_dict, reversed(events)), *notes),
             traced=traced,
-            orders=tuple(order_from_dict(row) for row in orders),
+            orders=tuple(msgspec.convert(row, OrderRow) for row in orders),
         )
 
     def chart(self, instrument: str, at_ns: int, keep: int) -> PriceChart:
@@ -585,7 +585,7 @@ class SessionRecording:
             found = self._read_cycles("ended_ns <= ?", at_ns, keep=keep)
         elif at_ns >= shown.at_ns:
             newer = self._read_cycles("ended_ns > ? AND ended_ns <= ?", shown.at_ns, at_ns, keep=keep)
-            found = sorted((*shown.cycles, *newer), key=_number)[-keep:]
+            found = sorted((*shown.cycles, *newer), key=attrgetter("cycle"))[-keep:]
         else:
             found = [record for record in shown.cycles if _ended_ns(record) <= at_ns]
             if len(shown.cycles) == keep:
@@ -636,10 +636,6 @@ def _order_columns(orders: Sequence[OrderRow]) -> dict[str, Any]:
     return columns
 
 
-def _number(record: CycleRecord) -> int:
-    return record.cycle
-
-
 def _ended_ns(record: CycleRecord) -> int:
     """Return the cycle's end time, rounded the same way as in the SQL queries."""
     return record.started_ns + math.floor(record.wall_ms * 1e6)
@@ -659,10 +655,6 @@ def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
         return msgspec.convert({**values, "cycles": ()}, SwarmSnapshot)
     except msgspec.ValidationError as error:
         raise ValueError(f"the recording holds an invalid swarm state: {error}") from None
-
-
-def order_from_dict(row: dict[str, Any]) -> OrderRow:
-    return msgspec.convert(row, OrderRow)
 
 
 def event_from_dict(row: dict[str, Any]) -> EventRow:

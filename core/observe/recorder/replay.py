@@ -14,8 +14,8 @@ from core.model.phase import KILLED_PHASE
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, ProcessUse, SwarmSnapshot
 from core.model.signals import SignalSource
-from core.model.toggles import Toggles, key_between
-from core.observe.client.profile_snapshot import PairDiff, write_export, write_spans
+from core.model.toggles import key_between
+from core.observe.client.profile_snapshot import write_export, write_spans
 from core.observe.client.pushes import CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT
 from core.observe.client.signals.reader import SignalReader
 from core.observe.recorder.idle_states import repeat_ns
@@ -38,6 +38,7 @@ class Replay:
     may_stop = False
     seekable = True
     read_only = True
+    operator = None
 
     def __init__(
         self,
@@ -48,7 +49,7 @@ class Replay:
         was_killed: bool = False,
     ) -> None:
         """A `speed` of 2 plays twice as fast, and 0 pauses. Raises RecordingError for an empty recording."""
-        self._recording = recording
+        self.recording = recording
         self._clock = clock
         self._was_killed = was_killed
         self.first_ns, self.last_ns = recording.span_ns()
@@ -59,10 +60,6 @@ class Replay:
         self._snapshot: SwarmSnapshot | None = None
         self._steps = RecordedArchive(recording.signals, lambda: self.now_ns)
         self.signals: SignalSource = SignalReader(self._steps)
-
-    @property
-    def recording(self) -> SessionRecording:
-        return self._recording
 
     @property
     def now_ns(self) -> int:
@@ -77,7 +74,7 @@ class Replay:
 
     def seek_to_cycle(self, cycle: int) -> None:
         """Continue playing from the end of `cycle`. Raises RecordingError if it was not recorded."""
-        self.seek(self._recording.end_of_cycle_ns(cycle))
+        self.seek(self.recording.end_of_cycle_ns(cycle))
 
     def end_of_step_ns(self, step: int, *, after: int) -> int | None:
         """Return the Unix time at which the first kept step from `step` on, or else the last one, is complete.
@@ -90,19 +87,19 @@ class Replay:
         decided_ns, cycle = located
         if cycle is None:
             return decided_ns
-        return max(decided_ns, self._recording.end_of_cycle_ns(cycle))
+        return max(decided_ns, self.recording.end_of_cycle_ns(cycle))
 
     def toggle_marks(self) -> list[tuple[int, str]]:
         """Return (Unix ns, key) for each toggle change. `key` is the one key press that causes it, or else ""."""
         try:
-            changes = self._recording.toggle_changes()
+            changes = self.recording.toggle_changes()
         except ValueError:  # toggles of a later release: `snapshot` reports them when they are reached
             return []
         return [(at_ns, key if len(key := key_between(old, new)) == 1 else "") for at_ns, old, new in changes]
 
     def fault_marks(self) -> list[int]:
         """Return the Unix time of each injected fault and each error."""
-        return self._recording.fault_times_ns()
+        return self.recording.fault_times_ns()
 
     def snapshot(self) -> SwarmSnapshot:
         now_ns = self.now_ns
@@ -115,7 +112,7 @@ class Replay:
 
     def _read(self, at_ns: int) -> SwarmSnapshot:
         """Return the snapshot at `at_ns`. The last state before an unclean end must not pass for a running swarm."""
-        snapshot = self._recording.snapshot(at_ns, CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT)
+        snapshot = self.recording.snapshot(at_ns, CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT)
         if self._was_killed and at_ns == self.last_ns:
             return replace(snapshot, phase=KILLED_PHASE)
         if snapshot.program is None and at_ns - snapshot.recorded_ns > repeat_ns(snapshot) + RECORDER_DELAY_NS:
@@ -126,28 +123,25 @@ class Replay:
     def cycles(self) -> Sequence[CycleRecord]:
         return self.snapshot().cycles
 
-    @property
-    def operator(self) -> int | None:
-        return None
-
     async def press(self, key: str) -> str:
         return f"{key}: {NOTHING_CHANGES}"
 
     async def _refuse(self, *_: Any, **__: Any) -> Any:
         raise ValueError(NOTHING_CHANGES)
 
-    take_control = give_up_control = change_trading = set_toggles = kill_node = set_fault = set_condition = _refuse
+    take_control = give_up_control = change_trading = export_pair = _refuse
+    set_toggles = kill_node = set_fault = set_condition = _refuse
 
     async def rounds(self) -> MeasuredRounds:
         """Return the last rounds of voting that were recorded. Raises ValueError if they are damaged."""
-        return self._recording.rounds.at(self.now_ns)
+        return self.recording.rounds.at(self.now_ns)
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
         raise ValueError("cannot show the book in a replay: a recording does not keep order books")
 
     async def chart(self, instrument: str, steps: int) -> PriceChart:
         """Return a chart of up to `steps` points, one per second."""
-        return self._recording.chart(instrument, self.now_ns, min(steps, CHART_POINTS_MAX))
+        return self.recording.chart(instrument, self.now_ns, min(steps, CHART_POINTS_MAX))
 
     async def order_history(self, order: str) -> OrderHistory:
         raise ValueError(
@@ -169,21 +163,8 @@ class Replay:
         """Export the current snapshot without a profile, because there is no process to sample."""
         return write_export(directory, self.snapshot(), {})
 
-    async def export_pair(
-        self,
-        directory: Path,
-        seconds: float,
-        first: Toggles,
-        second: Toggles,
-        tell: Callable[[str], None],
-    ) -> tuple[Path, PairDiff]:
-        raise ValueError("cannot profile in a replay: a recording has no process to profile")
-
-    async def stop_swarm(self) -> None:
-        return
-
     async def close(self) -> None:
-        self._recording.close()
+        self.recording.close()
 
 
 def write_csv(replay: Replay, cycle: int | None, path: Path) -> None:

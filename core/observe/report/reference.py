@@ -21,9 +21,6 @@ class ReferenceProfile:
     count: dict[str, int]
     total_ms: dict[str, float]
 
-    def inclusive_share(self, name: str) -> float:
-        return self.total_ms[name] / self.wall_ms
-
     def exclusive_ms(self, name: str) -> float:
         """Return a span's total time, excluding nested spans. The name "untimed" selects the time outside all spans."""
         if name == "untimed":

@@ -13,6 +13,7 @@ from core.exchanges.local.events import OrderAccepted
 from core.model.spans import INDEX
 from core.model.state.signed_changes import TradingState
 from core.observe.analysis.promptness import summarise_fills, summarise_pace
+from core.session.registry.stranded import stop_swarm
 from tests.support.market.in_turn import SYMBOLS, flat_market
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running
@@ -182,7 +183,7 @@ def test_a_stop_waits_for_the_fills_of_the_last_cycle(tmp_path):
     async def work():
         async with virtual_swarm(tmp_path, toggles="optimised", venue_latency_ms=200) as swarm:
             await swarm.cycles(3)
-            await swarm.client.stop_swarm()
+            await stop_swarm(swarm.session)
             await until(lambda: not running(swarm.pids()), what="all processes end")
             return list(swarm.client.cycles)
 

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from core.session.left_stops import describe_left
+from core.session.registry.stranded import stop_swarm
 from tests.support.agreement.rig import steady, trading
 from tests.support.waiting import until
 
@@ -23,7 +24,7 @@ def test_the_stop_orders_are_named_although_the_nodes_were_lost_first(tmp_path, 
             nodes = [f"node-{number}" for number in range(4)]
             with swarm.cut("gateway", nodes), swarm.cut("gateway-1", nodes):
                 await until(lambda: any("is now a standby" in event for event in swarm.events()), what="a standby")
-                await swarm.client.stop_swarm()
+                await stop_swarm(swarm.session)
         return swarm.session
 
     lines = describe_left(asyncio.run(trade()), 0)

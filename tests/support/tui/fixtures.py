@@ -380,7 +380,7 @@ class FakeClient:
         self.histories: dict[str, OrderHistory] = {}
         self.export_gate: asyncio.Event | None = None
         self.export_error: Exception | None = None
-        self.stopped = self.closed = False
+        self.closed = False
         self.signals = FakeSignals(list(PRICES), lambda: session.cycles[-1].step if session and session.cycles else 0)
 
     def snapshot(self) -> SwarmSnapshot:
@@ -524,9 +524,6 @@ class FakeClient:
         diff = difference(*sides)
         write_pair(folder, *sides, diff)
         return folder, diff
-
-    async def stop_swarm(self) -> None:
-        self.stopped = True
 
     async def close(self) -> None:
         self.closed = True

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from core.model.toggles import BASELINE, OPTIMISED, DtwKernel, pressed
-from core.observe.analysis.designs import chosen_design
 from tests.support.sessions.interleaved import BATCHED, ended, record, with_late_fills
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.dialogs.new_code import PlainPythonDialog
@@ -172,8 +171,7 @@ def test_the_dialog_reads_from_off_to_on_gives_a_duration_and_keeps_its_size():
 def test_enter_offers_the_faster_of_two_values_while_a_third_is_in_use():
     async def body(app, client, pilot):
         raft = pressed(BASELINE, "m")
-        design = chosen_design(BASELINE, ("m",), {"m": (raft, pressed(raft, "m"))})
-        started = app._experiments.start_design(app.live, design, ("m",), 1)
+        started = app._experiments.start(app.live, ("m",), 1, {"m": (raft, pressed(raft, "m"))})
         ended(started.experiment, lambda n, each: record(n, 3.0 if each == raft else 9.0, each))
         assert app._experiments.end(2).offers(BATCHED) is None, "that would also turn batching off"
         await pilot.press("2")

@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.observe.analysis.bootstrap import CONFIDENCE, RATIO_RESAMPLES, REPLICATES_MIN, PairedRatio, paired_ratios
-from core.observe.analysis.confidence_sequence import ratios_within, watched_ratios
+from core.observe.analysis.confidence_sequence import ratios_within, standard_errors
 from core.observe.analysis.designs import student_t_quantile
 
 _LEAST_SHARE: Final = 1e-3
@@ -33,7 +33,7 @@ class Estimator:
     def of_logs(self, log_ratios: NDArray[np.float64]) -> list[PairedRatio]:
         """Estimate the geometric mean ratio for each column of `log_ratios`, (replicates, columns)."""
         if self.is_watched:
-            return watched_ratios(log_ratios)
+            return ratios_within(log_ratios, standard_errors(len(log_ratios), len(log_ratios) - 1))
         if len(log_ratios) < REPLICATES_MIN:  # too few for resampling
             return ratios_within(log_ratios, _student_errors(len(log_ratios)))
         return paired_ratios(log_ratios, self.seed)

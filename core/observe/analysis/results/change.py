@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from core.model.conditions import Condition
-from core.model.toggles import Toggles, changed_keys, name_of, word_of
+from core.model.toggles import Toggles, changed_keys
 from core.observe.analysis.results.measures import Gain
 from core.observe.analysis.verdict.links import LinkChange
 from core.observe.analysis.verdict.means import Timing
@@ -65,9 +65,6 @@ class Change:
         keys = changed_keys(before, after)
         return cls(before, after, keys, before_cycles=0, measured_cycles=0, context=context, started_ns=started_ns)
 
-    def with_gain(self, gain: Gain) -> Change:
-        return replace(self, gain=gain)
-
     @property
     def is_measuring(self) -> bool:
         """Whether the cycles after the change are still too few for a full comparison."""
@@ -87,15 +84,3 @@ class Change:
     @property
     def cycle_time(self) -> Timing | None:
         return None if self.gain is None else self.gain.cycle_time
-
-    @property
-    def is_sure(self) -> bool:
-        """Whether the effect is too large to be explained by a change in the machine's own speed."""
-        return self.gain is not None and self.gain.is_clear
-
-    @property
-    def label(self) -> str:
-        """A description of the change, such as `b batching off→on, m consensus raft→bft`."""
-        return ", ".join(
-            f"{key} {name_of(key)} {word_of(self.before, key)}→{word_of(self.after, key)}" for key in self.keys
-        )

@@ -371,7 +371,7 @@ class ResultLog:
             run.reference, cycles, crowded=self._crowded, started_ns=change.started_ns, is_rough=is_rough
         )
         run.comparison = Comparison((change.before, change.after), gain)
-        self._change = replace(change, measured_cycles=0 if is_compiling else len(run.head)).with_gain(gain)
+        self._change = replace(change, measured_cycles=0 if is_compiling else len(run.head), gain=gain)
 
 
 def _ran_during(record: CycleRecord, experiment: ExperimentState) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from statistics import fmean, median, median_low
+from statistics import fmean, median_low
 
 from core.model.records import CycleRecord
 from core.model.toggles import Toggles, changed_keys
@@ -34,7 +34,6 @@ class Figures:
     cycle_ms: float
     orders: OrderTotals | None = None
     """None if the orders' times were not recorded."""
-    cycle_p50_ms: float | None = None
     first_cycle: int | None = None
     last_cycle: int | None = None
     cycles: int | None = None
@@ -50,11 +49,9 @@ class Figures:
     @classmethod
     def of(cls, cycles: Sequence[CycleRecord], crowded: float) -> Figures:
         """Summarise at least one cycle, oldest first. `crowded` is the swarm's `crowding`."""
-        wall_ms = [record.wall_ms for record in cycles]
         return cls(
-            cycle_ms=fmean(wall_ms),
+            cycle_ms=fmean(record.wall_ms for record in cycles),
             orders=Fills.of(cycles).totals,
-            cycle_p50_ms=median(wall_ms),
             first_cycle=cycles[0].cycle,
             last_cycle=cycles[-1].cycle,
             cycles=len(cycles),

@@ -263,8 +263,7 @@ class _Draft:
 
     def judge(self, change: Change) -> Change:
         """Return `change` with the gain that the table states for its two settings."""
-        gain = self._get((change.before, change.after))
-        change = replace(change, gain=None) if gain is None else change.with_gain(gain)
+        change = replace(change, gain=self._get((change.before, change.after)))
         if change.awaits_interval:
             self._measuring.add(change.after)
         return change

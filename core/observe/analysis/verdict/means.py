@@ -26,8 +26,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.records import CycleRecord
-from core.observe.analysis.bootstrap import PairedRatio
-from core.observe.analysis.confidence_sequence import CONFIDENCE, standard_errors
+from core.observe.analysis.bootstrap import CONFIDENCE, PairedRatio
+from core.observe.analysis.confidence_sequence import standard_errors
 from core.observe.analysis.promptness import fill_times_ms
 from core.observe.analysis.stages import STAGES, Group, Stage, stage_times_ms
 
@@ -74,10 +74,6 @@ class Timing:
     @property
     def is_faster(self) -> bool:
         return self.is_sure and self.after_ms < self.before_ms
-
-    @property
-    def is_slower(self) -> bool:
-        return self.is_sure and self.after_ms > self.before_ms
 
     def turned(self) -> Timing:
         """Return the timing of the opposite change."""

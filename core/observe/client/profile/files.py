@@ -112,13 +112,11 @@ def _path_and_members(
 
 def _summary(gathered: Gathered, cycles: list[SampledCycle], sampled_ms: Mapping[Place, float]) -> ProfileSummary:
     usual = gathered.usual
-    stages_ms = {plain_name(stage): sum(ms for at, ms in sampled_ms.items() if at.stage == stage) for stage in STAGES}
     return ProfileSummary(
         cycles=len(cycles),
         toggles=gathered.toggles,
         decisions=round(usual.decisions * len(cycles)) if usual else sum(cycle.decisions for cycle in cycles),
-        sampled_ms=sum(stages_ms.values()),
-        sampled_stages_ms=stages_ms,
+        sampled_ms=sum(sampled_ms.values()),
         unsampled_ms=sum(usual.stages_ms.values()) if usual else None,
         not_sampled={gathered.names[process]: reason for process, reason in sorted(gathered.unsampled.items())},
         former_leader=gathered.former_leader,

@@ -61,8 +61,6 @@ class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
     decisions: int
     """The number of decisions for which the profile's whole time stands."""
     sampled_ms: float
-    sampled_stages_ms: dict[str, float]
-    """The time of each stage under the profiler, before scaling."""
     unsampled_ms: float | None
     """The time to which the profile is scaled; None if too few cycles had run before it, so that it is not scaled."""
     not_sampled: dict[str, str]

@@ -71,8 +71,7 @@ def test_tables_have_it_and_still_sum_to_wall_time(cycles: tuple[CycleRecord, ..
     assert span_summary(cycles)["mine/part"]["count"] == 2 * len(cycles)
     assert exclusive_times(cycles, own_span_names(cycles)).sum() == pytest.approx(table.wall_ms)
     histograms = SpanHistograms()
-    for record in cycles:
-        histograms.add(record)
+    histograms.add_all(cycles)
     assert histograms.merged(cycles[-1].toggles)[1]["mine"].p50_ms == pytest.approx(4.0, rel=0.01)
     projection = what_if(cycles, {}, ["t"])
     assert projection.assumption == "mine gone, mine/part gone, no wait for opinions"

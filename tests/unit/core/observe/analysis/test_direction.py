@@ -10,7 +10,7 @@ import pytest
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, OwnSwitch, Toggles, pressed
 from core.observe.analysis.bootstrap import PairedRatio
 from core.observe.analysis.designs import pair_design
-from core.observe.analysis.direction import from_off_to_on, goes_back, inverse
+from core.observe.analysis.direction import from_off_to_on, goes_back
 from core.observe.analysis.experiment_log import state_of, to_dict
 from core.observe.analysis.interleaved import InterleavedExperiment
 from core.observe.analysis.what_if import Projection
@@ -56,7 +56,7 @@ def test_the_other_way_has_the_inverse_ratio_and_the_times_change_places() -> No
 
 
 def test_an_interval_without_an_end_has_an_inverse() -> None:
-    assert inverse(PairedRatio(0.5, 0.0, inf)) == PairedRatio(2.0, 0.0, inf)
+    assert PairedRatio(0.5, 0.0, inf).inverse() == PairedRatio(2.0, 0.0, inf)
 
 
 def test_a_switch_of_ones_own_is_turned_only_where_its_words_are_known() -> None:

@@ -105,7 +105,6 @@ def test_a_switch_or_another_leader_starts_it_again():
         look = tracker.update(cycles_of(slow, first=FIRST + WINDOW_CYCLES + 1, **change))
         assert look is not None
         assert not look.drifting
-        assert tracker.looks == 2
 
 
 @pytest.mark.slow
@@ -113,7 +112,7 @@ def test_noise_alone_is_seldom_called_a_drift():
     """Uses 40 seeded sessions of six windows each."""
     called = 0
     for seed in range(40):
-        look = DriftTracker(60, seed).update(cycles_of(noise(WARM_UP_CYCLES + 7 * 60, seed)))
+        look = DriftTracker(60).update(cycles_of(noise(WARM_UP_CYCLES + 7 * 60, seed)))
         assert look is not None
         called += look.drifting
     assert called == 0
@@ -129,7 +128,7 @@ def test_forty_per_cent_slower_are_found_on_recorded_noise():
         starts = random.integers(len(recorded) - 10, size=(FIRST + 2 * WINDOW_CYCLES) // 10 + 1)
         wall = np.concatenate([recorded[start : start + 10] for start in starts])[: FIRST + 2 * WINDOW_CYCLES].copy()
         wall[FIRST:] *= 1.40
-        look = DriftTracker(seed=seed).update(cycles_of(wall))
+        look = DriftTracker().update(cycles_of(wall))
         assert look is not None
         found += look.drifting
     assert found >= 19

@@ -11,8 +11,8 @@ import pytest
 
 from core.model.toggles import BASELINE, FIELD_OF_KEY, Toggles, pressed
 from core.observe.analysis.bootstrap import p99_ratio, paired_ratios
-from core.observe.analysis.confidence_sequence import watched_ratios
 from core.observe.analysis.designs import Design, toggle_design
+from core.observe.analysis.experiments.estimator import Estimator
 from core.observe.analysis.interleaved import (
     P99_CONFIDENCE,
     P99_LOOKS,
@@ -45,7 +45,7 @@ def test_cycles_on_numpy_kernels_enter_nothing():
     experiment = InterleavedExperiment(DESIGN, Plan())
     for cycle in range(1, 200):
         experiment.observe(replace(record(cycle, 50.0, experiment.wanted), numpy_kernels=8))
-    assert (experiment.replicates, experiment.progress, experiment.discarded) == (0, 0.0, 199)
+    assert (experiment.replicates, experiment.discarded) == (0, 199)
     cycle = 200
     while experiment.replicates < 2:
         experiment.observe(record(cycle, 5.0, experiment.wanted))
@@ -242,7 +242,8 @@ def test_without_an_effect_at_most_five_of_a_hundred_experiments_are_ever_certai
     wrong = 0
     for seed in range(experiments):
         logs = log_ratios(replicates, seed)
-        wrong += any(watched_ratios(logs[:count, None])[0].excludes_one for count in range(3, replicates + 1))
+        watched = Estimator(seed=seed, is_watched=True)
+        wrong += any(watched.of_logs(logs[:count, None])[0].excludes_one for count in range(3, replicates + 1))
     assert wrong / experiments <= 0.05
 
 

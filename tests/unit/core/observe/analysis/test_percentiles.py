@@ -20,7 +20,7 @@ def test_merged_percentiles_are_those_of_all_cycles_together():
     slow = [replace(r, leader=1, inclusive_ms=r.inclusive_ms * 10.0) for r in records[:300]]
     histograms = SpanHistograms()
     for record in [*records, *slow]:
-        histograms.add(record)
+        histograms.add_all([record])
     cycles, found = histograms.merged(BASELINE)
     assert cycles == 1200
     values = np.array([[*r.inclusive_ms, r.untimed_ms] for r in [*records, *slow]])
@@ -37,7 +37,7 @@ def test_settings_are_apart_and_bounded():
     assert histograms.merged(OPTIMISED) == (0, {})
     for n in range(SETTINGS_KEPT + 3):
         toggles = replace(BASELINE, batching=bool(n & 1), zero_rtt=bool(n & 2), parallel_orders=bool(n & 4))
-        histograms.add(replace(record, toggles=replace(toggles, async_confirmation=bool(n & 8))))
+        histograms.add_all([replace(record, toggles=replace(toggles, async_confirmation=bool(n & 8)))])
     assert histograms.merged(BASELINE) == (0, {}), "the one that ran longest ago went"
     assert len(histograms._by_setting) == SETTINGS_KEPT
 
@@ -47,15 +47,15 @@ def test_cycles_in_numpy_count_only_while_there_are_no_others():
     in_numpy = [replace(r, numpy_kernels=9, inclusive_ms=r.inclusive_ms * 50.0) for r in compiled]
     mixed, clean, uncompiled = SpanHistograms(), SpanHistograms(), SpanHistograms()
     for record in in_numpy[:20]:
-        mixed.add(record)
-        uncompiled.add(record)
+        mixed.add_all([record])
+        uncompiled.add_all([record])
     assert mixed.merged(BASELINE)[0] == 20
     assert mixed.merged(BASELINE) == uncompiled.merged(BASELINE)
     for record in compiled:
-        mixed.add(record)
-        clean.add(record)
+        mixed.add_all([record])
+        clean.add_all([record])
     for record in in_numpy[20:]:
-        mixed.add(record)
+        mixed.add_all([record])
     assert mixed.merged(BASELINE) == clean.merged(BASELINE)
 
 
@@ -73,7 +73,7 @@ def test_counting_cycles_together_gives_the_same_as_one_by_one():
     for one, other in zip(single, together, strict=True):
         other.add_all(cycles)
         for record in cycles:
-            one.add(record)
+            one.add_all([record])
     assert together[0].merged(session.toggles) == single[0].merged(session.toggles)
     assert together[1].of("quic_consensus").counts.tolist() == single[1].of("quic_consensus").counts.tolist()
     assert together[1].of("quic_consensus").counts.sum() == 100

@@ -40,7 +40,7 @@ def test_a_lost_link_answers_what_was_asked_over_it_and_nothing_else() -> None:
         await asyncio.sleep(0)
         questions.link_lost(1)
         (number,) = [message.request_id for peer, message in sent.messages if peer == 2]
-        questions.answered(application(Channel.CONTROL, Control.REPLY, {"text": "done"}, request_id=number))
+        questions.answered(2, application(Channel.CONTROL, Control.REPLY, {"text": "done"}, request_id=number))
         return await one, await other
 
     lost, answer = asyncio.run(lose())
@@ -69,14 +69,13 @@ def test_who_cannot_be_reached_or_is_silent_says_so() -> None:
 
 
 def test_only_the_peer_that_was_asked_may_respond() -> None:
-    async def ask() -> list[bool]:
+    async def ask() -> Any:
         questions, sent = asked()
         request = asyncio.create_task(questions.ask(GATEWAY_ID, Control.TRADING, {}))
         await asyncio.sleep(0)
-        reply = application(Channel.CONTROL, Control.REPLY, {}, request_id=sent.messages[0][1].request_id)
-        awaited = [questions.awaits(sender, reply) for sender in (2, GATEWAY_ID)]
-        questions.answered(reply)
-        await request
-        return [*awaited, questions.awaits(GATEWAY_ID, reply)]
+        number = sent.messages[0][1].request_id
+        for sender, text in ((2, "forged"), (GATEWAY_ID, "first"), (GATEWAY_ID, "repeated")):
+            questions.answered(sender, application(Channel.CONTROL, Control.REPLY, {"text": text}, request_id=number))
+        return await request
 
-    assert asyncio.run(ask()) == [False, True, False]
+    assert asyncio.run(ask()) == {"text": "first"}

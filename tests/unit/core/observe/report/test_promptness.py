@@ -15,7 +15,7 @@ from core.observe.report.layout import to_html, to_markdown
 from core.observe.report.profile import summary_of_all
 from core.observe.report.report import make_report, to_dict
 from tests.support.recorded.key_gains import snapshot_of
-from tests.support.sessions.recorded import experiment, recorded_session
+from tests.support.sessions.recorded import experiment, recorded_session, with_experiments
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +25,8 @@ def evidence(tmp_path_factory):
 
 def report_on(evidence, snapshot, experiments=()):
     setting = {"toggles": snapshot.toggles, "condition": snapshot.condition}
-    return make_report(replace(evidence, end=snapshot, cycles=snapshot.cycles, experiments=experiments, **setting), {})
+    evidence = replace(evidence, end=snapshot, cycles=snapshot.cycles, **setting)
+    return make_report(with_experiments(evidence, *experiments), {})
 
 
 def test_an_earlier_recording_has_no_time_to_the_fill(evidence):

@@ -68,7 +68,7 @@ def test_load_that_begins_with_the_key_is_not_blamed_on_the_key():
     before = trading(0, 100, 0.0)
     slower = [replace(each, wall_ms=2 * each.wall_ms) for each in trading(100, 100, 0.0)]
     loaded = [replace(each, run_queue_ms=each.cpu_ms) for each in slower]
-    assert stage_timing(WHOLE, before, slower).is_slower
+    assert stage_timing(WHOLE, before, slower).turned().is_faster
     assert not stage_timing(WHOLE, before, loaded).is_sure
 
 
