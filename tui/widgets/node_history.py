@@ -16,8 +16,7 @@ FIGURE_CELLS = 7
 class NodeHistoryPanel(Panel):
     """Two sparklines per node with one column per second, the newest on the right; blank while it was unreachable."""
 
-    def heading(self, view: View) -> str:
-        return "Recent history: messages per second, and entries behind"
+    HEADING = "Recent history: messages per second, and entries behind"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         nodes = [node.node for node in view.snapshot.nodes]

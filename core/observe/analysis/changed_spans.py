@@ -13,8 +13,8 @@ from math import log
 from typing import Final
 
 from core.model.loop import UNTIMED, SpanTree
-from core.observe.analysis.bootstrap import PairedRatio
-from core.observe.analysis.designs import CONFIDENCE, student_t_quantile
+from core.observe.analysis.bootstrap import CONFIDENCE, PairedRatio
+from core.observe.analysis.designs import student_t_quantile
 from core.observe.analysis.interleaved import Result, SpanResult
 from core.observe.analysis.statistics import OWN_PARENT
 from core.observe.analysis.what_if import acts_on

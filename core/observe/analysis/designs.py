@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.toggles import ANY_FIELD_OF_KEY, BASELINE, FIELD_OF_KEY, Toggles, changed_keys, pressed
+from core.observe.analysis.bootstrap import CONFIDENCE
 
 FULL_FACTORS_MAX = 3
 
@@ -178,8 +179,6 @@ def _contrasts(keys: Sequence[str], signs: NDArray[np.int64]) -> tuple[Contrast,
 # The model has a level for each replicate (a block), every main effect and every interaction of two factors. Columns
 # are centred (the indicator of a level less its mean), so that in a full factorial a main effect is the average over
 # all levels of the others: Box, Hunter and Hunter, Statistics for Experimenters (2005), chapters 5 and 9.
-
-CONFIDENCE = 0.95
 
 
 @dataclass(frozen=True, slots=True)

@@ -112,8 +112,6 @@ class Cycles:
     """Number of cycles that have ended, whether timed, skipped or dropped."""
     skipped: int = 0
     """Number of cycles whose stages were not timed, because a fast loop is timed only in bursts."""
-    skipped_ns: int = 0
-    skipped_max_ns: int = 0
     dropped: int = 0
     """Number of timed cycles that were lost because the listener did not keep up."""
 
@@ -310,8 +308,6 @@ Message = (
 class _Totals(msgspec.Struct):
     total: Count
     skipped: Count
-    skipped_ns: Count
-    skipped_max_ns: Count
     dropped: Count
     clock_ns: int
 

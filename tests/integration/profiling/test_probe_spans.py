@@ -280,7 +280,6 @@ def test_a_fast_loop_is_timed_in_bursts_and_counted_exactly(tmp_path: Path) -> N
     last = probed.of(Cycles)[-1]
     assert (last.total, last.skipped + len(probed.cycles), last.dropped) == (100_000, 100_000, 0)
     assert 3_000 < len(probed.cycles) < 50_000
-    assert 0 < last.skipped_max_ns < last.skipped_ns
     assert all(len(cycle.intervals) == 1 for cycle in probed.cycles)
 
 

@@ -7,7 +7,7 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     span      id, name, role, state, file, line, reason, never_imported, known (names to suggest), first_cycle, base
     nodes     nodes: [parent node, span] for each new position in the call tree; node 0 is the cycle
     switches  names: switch i is bit i of a mask
-    cycles    total, skipped, skipped_ns, skipped_max_ns, dropped, clock_ns (Unix time minus the probe's clock),
+    cycles    total, skipped, dropped, clock_ns (Unix time minus the probe's clock),
               probe_thread (the native id of the probe's thread).
               The array has for each cycle: number, span, start, end, switches, cpu_ns, run_queue_ns (-1: unknown),
               failed, n, m, lane, k; then k links (see `lanes`); then n times (call, start, end), where a call is a
@@ -233,7 +233,7 @@ class Reporter:
         totals = (recorder.timed, recorder.skipped, recorder.dropped)
         if cycles or (totals != self._totals and any(totals)):
             self._totals = totals
-            counts = {name: getattr(recorder, name) for name in ("skipped", "skipped_ns", "skipped_max_ns", "dropped")}
+            counts = {"skipped": recorder.skipped, "dropped": recorder.dropped}
             total = recorder.timed - len(recorder.finished) + counts["skipped"]
             self.link.put(
                 "cycles",

@@ -110,7 +110,6 @@ class Recorder:
         self.timed = 0
         self.skipped = 0
         self.skipped_ns = 0
-        self.skipped_max_ns = 0
         self.dropped = 0
         self.rest = 0
         """Number of cycles until the next burst. These cycles are skipped: they are measured only as a whole."""
@@ -366,7 +365,6 @@ class Recorder:
             self.skipped += 1
             self.skipped_ns += wall_ns
             self.clock.covered_ns -= wall_ns
-            self.skipped_max_ns = max(self.skipped_max_ns, wall_ns)
             if wall_ns > NOTABLE_NS:
                 self.watch_skipped(cycle.number, cycle.start, end, cycle.switches)
             return

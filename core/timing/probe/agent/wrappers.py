@@ -263,8 +263,6 @@ def _end_skipped(recorder: Recorder, start: int) -> None:
     wall_ns = now_ns() - start
     recorder.skipped += 1
     recorder.skipped_ns += wall_ns
-    if wall_ns > recorder.skipped_max_ns:
-        recorder.skipped_max_ns = wall_ns
     if wall_ns > NOTABLE_NS:
         recorder.watch_skipped(recorder.begun, start, start + wall_ns, recorder.resting_switches)
 

@@ -19,7 +19,7 @@ def frame(head: dict[str, Any], numbers: list[int] | None = None) -> bytes:
     return len(text).to_bytes(4, "little") + len(body).to_bytes(4, "little") + text + body
 
 
-TOTALS = {"type": "cycles", "total": 1, "skipped": 0, "skipped_ns": 0, "skipped_max_ns": 0, "dropped": 0, "clock_ns": 5}
+TOTALS = {"type": "cycles", "total": 1, "skipped": 0, "dropped": 0, "clock_ns": 5}
 HELLO = {"type": "hello", "version": VERSION, "pid": 7, "argv": ["bot.py"], "python": "3.9.0"}
 SPANS = [{"type": "span", "id": i, "name": f"m:f{i}", "role": "named", "state": "timed", "known": []} for i in range(3)]
 START = b"".join(map(frame, [HELLO, *SPANS, {"type": "nodes", "nodes": [[0, 1], [1, 2]]}]))
