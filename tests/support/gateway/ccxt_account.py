@@ -119,7 +119,8 @@ def _serve_account(kind: type, exchange: Offline, patch: pytest.MonkeyPatch) -> 
         if order.is_stop:
             return
         if is_marketable:
-            exchange.fill(order, str(order.quantity), price=price)
+            charges_coin = order.side == "buy" and exchange.form.fee_assets[0] == "BTC"
+            exchange.fill(order, str(order.quantity), order.base if charges_coin else "USDT", price=price)
         else:
             exchange.set_status(order, exchange.form.ends[0])
 

@@ -288,7 +288,10 @@ def offline(name: str, order: OrderRequest, **options: Any) -> Iterator[tuple[Of
         """A stream that takes whatever is said as a login."""
         number = message.get("id") if isinstance(message, dict) else None
         for waits in [each for each in client.futures if each in ("auth", "authenticated", number)]:
-            client.resolve(True, waits)
+            if name == "whitebit":  # Its client keeps the result for the logins of further symbols.
+                client.futures[waits].resolve(True)
+            else:
+                client.resolve(True, waits)
 
     async def token(*args: object) -> str:
         return "token"
