@@ -13,7 +13,6 @@ from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, word_of
 from core.model.trade_changes import CUT, NOT_SENT, REJECTED, UNFILLED, known_changes
 from core.session.settings import ENVIRONMENT_PREFIX, RETIRED_SETTINGS, Settings
 from core.session.settings.risk_limits import STRATEGY_DEFAULTS
-from tests.bench import commands as bench_commands
 from tui.cli.commands import build_parser
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, SCREENS
 
@@ -48,12 +47,11 @@ def reference() -> str:
 
 
 def bench_page() -> str:
-    """Return the Markdown reference of the subjects of `tradetui bench` and `python -m tests.bench`."""
+    """Return the Markdown reference of the subjects of `tradetui bench`."""
     parsers = list(_parsers(build_parser()))
     common = _common_rows(parsers)
     lines = ["# Benchmark commands", "", _BENCHMARKS, "", GENERATED]
-    _, *for_developers = _parsers(bench_commands.build_parser())
-    for parser in [*filter(_is_benchmark, parsers), *for_developers]:
+    for parser in filter(_is_benchmark, parsers):
         lines += _section(parser, common, flags_page="../reference/commands.md")
     return "\n".join(lines).rstrip() + "\n"
 
@@ -96,7 +94,7 @@ def monitor_page() -> str:
 GENERATED = "`make docs` generates this page from the code, and a test checks that it is up to date."
 _BENCH = "tradetui bench"
 _BENCHMARKS = (
-    "These commands measure tradetui itself; `python -m tests.bench` needs a checkout. "
+    "These commands measure tradetui itself. In a checkout, `python -m tests.bench --help` lists more. "
     "[Benchmarking](../internals/benchmarking.md) has their methods."
 )
 _SEE_BENCHMARKS = "[Benchmark commands](../internals/bench-commands.md) describes each of them."
