@@ -178,7 +178,7 @@ class BacktestOutcome:
         """The time at which each order traded. A fill between a bar's open and its close has the time of the close."""
         rows = self.period.first + self.orders["fill_step"]
         _, is_at_open = self._market_ticks
-        return np.where(is_at_open, open_times_ns(self.data)[rows], self.data.ts_ns[rows])
+        return np.asarray(np.where(is_at_open, open_times_ns(self.data)[rows], self.data.ts_ns[rows]))
 
     def spread_charged_bps(self) -> float | None:
         """Return twice the mean distance of the fills from the bar's price, weighted by value; None without fills."""

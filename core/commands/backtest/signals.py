@@ -247,13 +247,13 @@ class _Bar(Market):
     def time(self) -> Any:  # type: ignore[override]
         return self._facts.times[self._row]
 
-    def _make_held(self) -> Sequence[NDArray[np.float64]]:  # type: ignore[override]
+    def _make_held(self) -> Sequence[NDArray[np.float64]]:
         return self._facts.courses(self._holdings, self._row)
 
-    def _make_levels(self) -> Sequence[NDArray[np.float64]]:  # type: ignore[override]
+    def _make_levels(self) -> Sequence[NDArray[np.float64]]:
         return self._facts.levels(self._holdings, self._row)
 
-    def _make_last_exits(self) -> LastExits:  # type: ignore[override]
+    def _make_last_exits(self) -> LastExits:
         return self._facts.last_exits(self._holdings, self._row)
 
 
