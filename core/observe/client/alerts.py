@@ -206,7 +206,7 @@ def alerts(
         text = f"reducing, {snapshot.trading_reason}: entries stay off, exits are allowed"
         found.append(Alert(Severity.WARNING, f"{text}; {restriction_remedy(snapshot)}", REDUCING))
     if loss := reached_daily_loss(snapshot):
-        text = f"{loss.text}, so entries are off for the rest of that UTC day; `tradetui resume` allows them sooner"
+        text = f"{loss.text}, so entries are off for the rest of that UTC day; `tradetui resume` allows entries"
         found.append(Alert(Severity.ERROR, text, DAILY_LOSS))
     found += _releases(snapshot)
     if snapshot.venue is VenueState.DOWN:
