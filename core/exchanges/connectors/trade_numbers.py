@@ -6,6 +6,7 @@ Trade deduplication relies on numbers that increase in execution order within an
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Collection
 from typing import Final
 
 _BY_TIME: Final = 1 << 62
@@ -43,6 +44,17 @@ def number_by_time(name: object, unix_ms: int) -> int:
 def is_by_time(trade_id: int) -> bool:
     """Return whether a trade number comes from `number_by_time`, and so is unknown to the venue."""
     return trade_id >= _BY_TIME
+
+
+def is_among(trade_id: int, booked_ids: Collection[int]) -> bool:
+    """Return whether a trade in an exchange's history is one of an instrument's booked trades.
+
+    The history may merge the fills of a stream under another id, and round their time. Numbers from `number_by_time`
+    therefore match if they are at most a millisecond apart.
+    """
+    if not is_by_time(trade_id):
+        return trade_id in booked_ids
+    return any(abs((trade_id >> _HASH_BITS) - (each >> _HASH_BITS)) <= 1 for each in booked_ids)
 
 
 def first_number_after(trade_id: int) -> int:

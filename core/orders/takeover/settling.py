@@ -27,6 +27,7 @@ from core.exchanges.connectors.connector import (
 )
 from core.exchanges.connectors.factory import unchecked_connector
 from core.exchanges.connectors.settings import GatewaySettings
+from core.exchanges.connectors.trade_numbers import is_among
 from core.market.live.exchange_clock import ExchangeClock
 from core.model.orders import FINAL, OrderRequest
 from core.model.records import OrderState
@@ -127,7 +128,7 @@ class OrderLookup:
             return Decimal(0)
         async with self._connected(()):
             listed = await self._connector.trades_after(at, booked.up_to_id)
-        new = [each for each in listed if each.trade.trade_id not in (booked.up_to_id, *booked.later_ids)]
+        new = [each for each in listed if not is_among(each.trade.trade_id, (booked.up_to_id, *booked.later_ids))]
         net_lots = -sum(each.side * each.trade.quantity_lots for each in new)
         if net_lots <= 0:
             return Decimal(0)

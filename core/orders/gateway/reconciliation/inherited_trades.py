@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from core.exchanges.connectors.connector import AccountTrade
+from core.exchanges.connectors.trade_numbers import is_among
 from core.model.state.handover import BookedTrades
 from core.session.store.takeover import AccountedTrades
 
@@ -34,10 +35,8 @@ class InheritedTrades:
     """A copy of `BooksStart.taken_over`."""
 
     def is_booked(self, found: AccountTrade) -> bool:
-        earlier = self.taken_over.get(found.instrument)
-        if earlier is not None and found.trade.trade_id in earlier.later_ids:
-            return True
-        return found.trade.trade_id in self.booked[found.instrument].later_ids
+        books = (self.booked[found.instrument], self.taken_over.get(found.instrument))
+        return any(is_among(found.trade.trade_id, (each.up_to_id, *each.later_ids)) for each in books if each)
 
     def last_id_before_session(self, latest: Sequence[AccountTrade]) -> int:
         """Return the id after which to read an instrument's trades, given the `latest` page of its history."""
