@@ -26,7 +26,9 @@ _FIGURE: Final = re.compile(
     r"|score|rsi|macd|[se]ma|ma \d+|moving average)\b"
 )
 """Matches the words of a name that denotes a figure, which cannot be bought."""
-_TICKER: Final = re.compile(r"[A-Za-z]{1,4}|\^?[A-Z]{1,5}|[A-Z0-9]+[-.=:/][A-Z]+")
+_TICKER: Final = re.compile(r"[a-z]{1,4}|\^?[A-Z]{1,5}|[A-Z0-9]+[-.=:/][A-Z]+")
+_CASH: Final = re.compile(r"\b(cash|t?bills?|money market|deposits?|tether|usd ?coin)\b(?! flow)")
+"""Matches the words of a name that denotes an instrument whose price hardly moves."""
 _CORRELATIONS: Final = (-0.4, 0.6)
 """Bounds of the correlation between a price's consecutive moves. Noise has -0.5, and a smooth series nearly 1."""
 _MOVING_SHARE_MIN: Final = 0.25
@@ -76,8 +78,9 @@ def _figures(columns: Mapping[str, NDArray[np.float64]]) -> list[str]:
     priced = [name for name, values in columns.items() if _moves_like_price(values)]
     figures = []
     for name in columns:
-        is_ticker = _TICKER.fullmatch(name) or quote_currency(name)
-        if _FIGURE.search(" ".join(_words(name))) or (priced and name not in priced and not is_ticker):
+        words = " ".join(_words(name))
+        is_instrument = _TICKER.fullmatch(name) or quote_currency(name) or _CASH.search(words)
+        if _FIGURE.search(words) or (priced and name not in priced and not is_instrument):
             figures.append(name)
     return figures
 

@@ -293,6 +293,7 @@ def test_a_wide_table_has_the_numbers_of_a_close(tmp_path: Path, cell: str) -> N
         ("PE10", lambda row: WALK[row] / 5),
         ("RSI", lambda row: WALK[-row] / 2),
         ("UNRATE", lambda row: 4 + row // 30 / 10),
+        ("Div", lambda row: 2 + row // 60 / 10),
         ("Gewinn je Aktie", lambda row: 5 + row / 300),
         ("Transactions", lambda row: 900 + row * 7919 % 101),
     ],
@@ -318,3 +319,9 @@ def test_a_file_of_figures_is_not_traded_beside_one_of_prices(tmp_path: Path) ->
 def test_a_ticker_may_move_unlike_a_price(tmp_path: Path) -> None:
     path = write(tmp_path / "a.csv", "MA,BIL,USDC-USD", lambda row: f"{WALK[row]},{90 + row / 100},{1 + row % 2 / 1e4}")
     assert len(read(path, "currency=same").spec.symbols) == 3
+
+
+@pytest.mark.parametrize("name", ["Cash", "Tbills", "3-Month T-Bill", "Money Market", "tether"])
+def test_cash_may_move_unlike_a_price(tmp_path: Path, name: str) -> None:
+    path = write(tmp_path / "a.csv", f"Stocks,{name}", lambda row: f"{WALK[row]},{90 + row / 100}")
+    assert set(read(path).spec.symbols) == {"Stocks", name}
