@@ -23,7 +23,7 @@ from core.market.files.limits import UnpackBudget
 from core.market.files.panel import load_panel, panel_of
 from core.market.files.prices import Prices
 from core.market.files.reader import SPAN_REMEDY, is_exact_panel, read_prices
-from core.market.files.recognise import SPLITS, plain_name
+from core.market.files.recognise import SPLITS, is_other_instrument, plain_name
 from core.market.files.recording import Recording
 from core.market.files.sheet import FEATHER, Sheet, open_sheet, stem
 from core.market.files.summary import paragraph, remarks
@@ -150,6 +150,9 @@ def _assembled(
 ) -> MarketData:
     """Check the rows that were `read` from `files`, and merge them. `skipped` has the notices of unread files."""
     may_refuse = recording.wanted.may_refuse
+    if len(files) > 1 and all(len(each.symbols) <= 1 for each in read):
+        # Each file names its instrument; a column such as `Security` may say `Common Stock` in all of them.
+        read = [replace(each, instrument=None) if is_other_instrument(each.instrument) else each for each in read]
     for at, (file, prices) in enumerate(zip(files, read, strict=True)):
         if may_refuse:
             check_wide(prices, choices, is_only_file=len(files) == 1)

@@ -123,6 +123,11 @@ def plain_name(name: str) -> str:
     return re.sub(r"[\W_]+", "_", name.casefold()).strip("_")
 
 
+def is_other_instrument(column: str | None) -> bool:
+    """Return whether a column is named like `Stock` or `Contract`, which may also merely describe one instrument."""
+    return bool(_OTHER_INSTRUMENTS.fullmatch(plain_name(column or "")))
+
+
 def instrument_name(text: object) -> str:
     return unicodedata.normalize("NFC", str(text)).strip()
 
@@ -428,7 +433,7 @@ class _Columns:
     def other_instrument(self, time: int, clock: int | None) -> int | None:
         """Return a column such as `Stock` if it holds names, or codes that tell apart the closes of one time."""
         for place, name in enumerate(self._plain):
-            if _OTHER_INSTRUMENTS.fullmatch(name) and self.is_filled(place):
+            if is_other_instrument(name) and self.is_filled(place):
                 has_codes = self._repeats(time, clock) or len(set(self.texts(place))) == 1
                 if not self._has_numbers(place) or (has_codes and self.find(CLOSES) is not None):
                     return place

@@ -66,16 +66,23 @@ def test_other_names_of_the_symbol_column(tmp_path: Path, column: str, names: tu
     ("header", "values", "wanted", "symbols"),
     [
         ("Stock,Close", lambda row: f"{5000 + row},10", {}, ("A",)),
+        ("Contract,Close", lambda row: f"ES{'HHM'[row]}4,10", {}, ("A",)),
         ("Bond,Stock", lambda row: "10,10", {}, ("Bond", "Stock")),
         ("Stock,Close", lambda row: "ACME,10", {"as_version_8": True}, ("A",)),
     ],
-    ids=["an inventory", "an instrument", "a stored session"],
+    ids=["an inventory", "a continuous future", "an instrument", "a stored session"],
 )
 def test_a_column_stock_that_names_no_symbol(
     tmp_path: Path, header: str, values: Callable[[int], str], wanted: dict[str, bool], symbols: tuple[str, ...]
 ) -> None:
     lines = (f"{day},{values(row)}" for row, day in enumerate(DAYS))
     assert read(tmp_path / "a.csv", f"Date,{header}", *lines, **wanted).spec.symbols == symbols
+
+
+def test_a_folders_files_keep_their_names(tmp_path: Path) -> None:
+    for name in "AB":
+        read(tmp_path / f"{name}.csv", "Date,Security,Close", *(f"{day},Common Stock,10" for day in DAYS))
+    assert load_market(tmp_path, wanted=Wanted(steps_min=2, for_trading=True)).spec.symbols == ("A", "B")
 
 
 @pytest.mark.parametrize(
