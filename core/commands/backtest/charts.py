@@ -36,8 +36,9 @@ def fills_picture(outcome: BacktestOutcome) -> Picture:
     for at in shown.tolist():
         steps = np.flatnonzero(outcome.has_bar(np.arange(len(all_closes)), at))
         closes = all_closes[steps, at] * spec.tick_sizes[at]
-        fills = outcome.orders[(outcome.orders["instrument"] == at) & (outcome.orders["filled_lots"] > 0)]
-        fills = fills[np.argsort(fills["fill_step"], kind="stable")]
+        filled = np.flatnonzero((outcome.orders["instrument"] == at) & (outcome.orders["filled_lots"] > 0))
+        filled = filled[np.argsort(outcome.fill_times_ns[filled], kind="stable")]
+        fills = outcome.orders[filled]
         prices = fills["value_quanta"] / fills["filled_lots"] * spec.tick_sizes[at]
         every_price = np.append(closes, prices) if len(steps) else np.append(prices, 0.0)
         scale = Scale.around(every_price.min(), every_price.max(), 4, lambda price, places: f"{price:,.{places}f}")
@@ -47,7 +48,7 @@ def fills_picture(outcome: BacktestOutcome) -> Picture:
         parts += [plot.grid(), plot.line(times_ns[steps], closes, "other")]
         for side, colour in ((1, "accent"), (-1, "orders")):
             chosen = fills["side"] == side
-            parts.append(plot.dots(times_ns[fills["fill_step"][chosen]], prices[chosen], colour))
+            parts.append(plot.dots(outcome.fill_times_ns[filled[chosen]], prices[chosen], colour))
         plots.append(plot)
     caption = (
         f"Closes and fills of up to {INSTRUMENTS_SHOWN} instruments, by largest turnover; times are UTC. Where fills"

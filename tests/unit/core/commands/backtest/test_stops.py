@@ -11,6 +11,7 @@ from unittest.mock import patch
 import numpy as np
 import pytest
 
+from core.commands.backtest.charts import fills_picture
 from core.commands.backtest.engine import Backtester
 from core.commands.backtest.outcome import FillRule
 from core.market.events import TickEvents, Trades
@@ -114,6 +115,12 @@ def test_a_fill_has_the_time_of_its_price(tmp_path: Path, fill: str, bar: Bar, r
     expected = [f"2020-03-01 {time}:00" for time in times]
     assert [trip["entry_time"], trip["exit_time"]] == expected
     assert [order["fill_time"] for order in result.order_rows] == expected
+
+
+def test_the_chart_draws_a_fill_at_its_time(tmp_path: Path) -> None:
+    data = prices(tmp_path, QUIET)
+    pictures = [fills_picture(run(holding(1), data, fill, data_reading="times=end")) for fill in FillRule]
+    assert pictures[0] == pictures[1]
 
 
 def test_a_fill_at_the_open_after_a_night_has_the_time_of_that_open(tmp_path: Path) -> None:
