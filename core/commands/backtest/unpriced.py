@@ -25,7 +25,7 @@ from core.market.events import DELISTED, MarketData
 from core.market.files.calendars import named
 from core.strategy.api import Bars, Market, Strategy, Targets, Weights
 from core.strategy.runner import Sampler, StrategyRunner
-from core.strategy.user.answers import AnswerError, checked_answer, in_row_order
+from core.strategy.user.answers import EXIT_FIELDS, AnswerError, checked_answer, fields_of, in_row_order
 from core.strategy.user.listings import BlankedMarket
 from core.strategy.user.side_effects import signals_change_shared_state, signals_have_effects, silenced
 
@@ -161,7 +161,10 @@ def _differ(one: NDArray[np.float64] | None, other: NDArray[np.float64] | None) 
 
 
 def _stakes(strategy: Strategy, market: Market) -> NDArray[np.float64] | None:
-    """Return each signal times its size, float64[instruments, agents], or None if the strategy fails on `market`."""
+    """Return each signal times its size, and then which exits it has, or None if the strategy fails on `market`.
+
+    The result is float64[instruments, agents + exits]. An exit counts as infinity, which no scaling of sizes changes.
+    """
     vars(strategy).pop("_parts", None)
     try:
         result = strategy.signals(market)
@@ -170,7 +173,10 @@ def _stakes(strategy: Strategy, market: Market) -> NDArray[np.float64] | None:
         answer = checked_answer(given._make((np.nan_to_num(values), *given[1:])), market.symbols, strategy.agents)
     except Exception:
         return None
-    return answer.signals.reshape(len(market), -1) * np.nan_to_num(answer.sizes, nan=1.0)[:, None]
+    stakes = answer.signals.reshape(len(market), -1) * np.nan_to_num(answer.sizes, nan=1.0)[:, None]
+    fields = fields_of(answer)
+    exits = [np.where(stakes.any(axis=1) & np.isfinite(fields[name]), np.inf, 0.0) for name in EXIT_FIELDS]
+    return np.column_stack([stakes, *exits])
 
 
 def _with_rows(strategy: Strategy, count: int, rows: Any) -> Strategy:

@@ -73,6 +73,7 @@ CARELESS = {
     "argsort": strategy_of(lambda market: (gains(market).argsort().argsort() >= len(market) - 2) * 1.0),
     "argmax in a fixed shape": strategy_of(lambda market: np.eye(4)[gains(market).argmax()]),
     "sizes": strategy_of(lambda market: Targets(np.ones(len(market)), sizes=gains(market) / gains(market).sum())),
+    "stop": strategy_of(lambda market: Targets(np.ones(len(market)), stop_loss=gains(market).mean() / 20)),
     "own column": strategy_of(lambda market: above_mean(market.columns["worth"][:, -1])),
     "indicator": strategy_of(lambda market: above_mean(market.indicators.rsi)),
     "vectorised": vectorised(lambda market: above_mean(market.closes)),
