@@ -117,12 +117,12 @@ class Backtester:
         self.data = self.terms.market_data(settings, recorded)
         self.exchange = exchange_settings(settings, scale_of(self.data.spec), self.terms.fees)
 
-    def with_classes(self, classes: list[type[Strategy]]) -> Backtester:
-        """Return a backtester for other copies of the strategies. It shares the data, and watches no files."""
+    def with_classes(self, classes: list[type[Strategy]], *, watches_files: bool = False) -> Backtester:
+        """Return a backtester for other copies of the strategies. It shares the data."""
         other = copy.copy(self)
         other.classes = classes
         other.given_class = None
-        other._files = []
+        other._files = self._files if watches_files else []
         return other
 
     def checked(self, flag: str, name: str, value: float) -> float:

@@ -163,7 +163,9 @@ def search(
             f"the backtest failed for every parameter combination of --grid; with {in_words(every[0])}: "
             f"{trials[0].error}"
         ) from (WorkerError(trials[0].traceback) if trials[0].traceback else None)
-    outcome = backtester.run(test, trials[0].parameters, progress, is_sampled=True)
+    with runner.classes.loaded() as classes:  # What this run caches must not reach a notebook's next search.
+        chosen = backtester.with_classes(classes, watches_files=True)
+        outcome = chosen.run(test, trials[0].parameters, progress, is_sampled=True)
     data = backtester.data
     return outcome, Search((time_text(data, train.first), time_text(data, train.stop - 1)), tuple(trials))
 

@@ -102,6 +102,11 @@ def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
         )
     if search is not None and (lost := sum(bool(trial.figures.get("bankrupt")) for trial in search.trials)):
         found.append(f"{lost:,} of {len(search.trials):,} combinations went bankrupt in the search, and rank last")
+    if search is not None and search.varied and all(each.figures == search.trials[0].figures for each in search.trials):
+        found.append(
+            "every combination gave the same result, so none was chosen on merit: check that the strategy uses these"
+            " parameters, and empty any cache that an earlier backtest has filled"
+        )
     return [*found, *material_changes(outcome)]
 
 

@@ -48,7 +48,7 @@ class Trials:
         self._period = period
 
     @cached_property
-    def _classes(self) -> FreshClasses:
+    def classes(self) -> FreshClasses:
         return FreshClasses(self._backtester.sources, self._pickled_class)
 
     @cached_property
@@ -62,7 +62,7 @@ class Trials:
 
     def _trial(self, parameters: dict[str, float], *, is_estimate: bool) -> Trial:
         try:
-            with self._classes.loaded() as classes:
+            with self.classes.loaded() as classes:
                 if is_estimate:
                     return Trial(parameters, self._estimator.figures(classes, parameters), is_estimate=True)
                 return Trial(parameters, self._backtester.with_classes(classes).run(self._period, parameters).figures())

@@ -75,6 +75,24 @@ def test_no_trial_sees_the_state_of_another(project: Path, monkeypatch: pytest.M
     assert any(each["estimated"] for each in trials)
 
 
+def test_a_search_leaves_no_cache_for_the_next(tmp_path: Path) -> None:
+    cache: dict[str, float] = {}
+
+    class Caching(tradetui.Strategy):
+        history = 30
+        size = tradetui.parameter(0.5)
+
+        def signals(self, market: tradetui.Market) -> tradetui.Weights:
+            return tradetui.Weights([cache.setdefault("size", self.size)])
+
+    data = write_walk(tmp_path / "a.csv", 60)
+    first, second = (tradetui.backtest(Caching, data, grid="size=0.2/0.9", processes=1) for _ in range(2))
+    assert first["grid"] == second["grid"]
+    assert "the same result" not in second.text
+    tradetui.backtest(Caching, data)
+    assert "the same result" in tradetui.backtest(Caching, data, grid="size=0.2/0.9", processes=1).text
+
+
 def test_a_class_that_cannot_be_copied_is_refused(tmp_path: Path) -> None:
     locked = strategy_of(lambda _: [1.0], lock=threading.Lock(), size=tradetui.parameter(1))
     with pytest.raises(
