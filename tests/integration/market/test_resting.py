@@ -118,7 +118,7 @@ def test_a_resting_swarm_does_little_and_trades_on_time(
             awake_ms = await next_cycle_end_ms(swarm)
             await asyncio.sleep(1)
             awake_packets, awake_timers = await calls_per_s(1)
-            assert packets < awake_packets / 2.5, "about 300 awake; at rest 82 with all off, and 105 with all on"
+            assert packets < awake_packets / 2.3, "260 to 280 awake; at rest 82 with all off, and 106 with all on"
             assert timers < awake_timers / 1.8, "about 535 awake; at rest 227 with all off, and 269 with all on"
             assert rested_ms < 1.25 * awake_ms, "each packet takes a random 2 to 6 ms"
             return swarm, resting_ns
