@@ -9,7 +9,8 @@ that doubt.
 
 A stop order is in doubt whenever a lookup misses it. Its deadline may be weeks old, so `SETTLE_MS` counts from the
 first miss, and the order must also be missing from the list of open orders. One lookup suffices if the journal proves
-that the order was never sent (`OrderJournal.is_original`).
+that the order was never sent (`OrderJournal.is_original`). At a venue without deadlines, the doubt lasts longer by the
+time for which the request is valid (`ExpiringStops`).
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from core.exchanges.connectors.connector import (
     PROCESSING_MS_MAX,
     Connector,
     ConnectorError,
+    ExpiringStops,
     VenueClock,
 )
 from core.model.orders import OPEN, Order, OrderRequest
@@ -88,6 +90,7 @@ class DoubtWatch:
     ) -> None:
         self._clock = connector if isinstance(connector, VenueClock) else None
         self._connector = connector
+        self._stop_window_ms = connector.stop_window_ms if isinstance(connector, ExpiringStops) else 0
         self._missed_ms: dict[str, int] = {}
         """For each watched stop order, the venue time of the first lookup that did not find it."""
         self._is_embedded = connector.replays
@@ -113,6 +116,8 @@ class DoubtWatch:
     def settles_at_ms(self, request: OrderRequest) -> int:
         """Return the Unix time by which queries are sure to find the order, if it arrived before its deadline."""
         since_ms = max(request.deadline_ms, self._missed_ms.get(request.client_order_id, 0))
+        if request.trigger_ticks:
+            since_ms += self._stop_window_ms
         # The embedded venue handles a request at once or never, and its lookups do not lag.
         return since_ms + (0 if self._is_embedded else SETTLE_MS)
 
@@ -120,8 +125,11 @@ class DoubtWatch:
         """Return the venue time after which an order that is not found counts as expired; None if it never does."""
         if self.has_unknown_status(request.client_order_id):
             return None
-        has_limit = request.deadline_ms > 0 or request.trigger_ticks > 0
-        return self.settles_at_ms(request) if has_limit and self.venue_enforces_deadlines else None
+        if request.trigger_ticks:
+            expires = self.venue_enforces_deadlines or self._stop_window_ms > 0
+        else:
+            expires = self.venue_enforces_deadlines and request.deadline_ms > 0
+        return self.settles_at_ms(request) if expires else None
 
     def counts(self) -> tuple[int, int]:
         """Return two counts: orders whose outcome is unknown, and those of them that never expire by themselves."""

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import replace
+from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
 from unittest import mock
+from urllib.parse import parse_qsl
 
 import numpy as np
 import pytest
@@ -19,6 +21,7 @@ import ccxt.pro
 from core.commands.backtest.engine import Backtester
 from core.commands.backtest.outcome import FillRule
 from core.exchanges.connectors.ccxt.order_ids import WAYS
+from core.orders.gateway.doubts import SETTLE_MS
 from core.orders.takeover.books import read_books
 from core.session.settings import load_settings
 from tests.support.gateway.ccxt_account import CASH, FEE, ccxt_account, close_of
@@ -84,7 +87,7 @@ def test_a_fully_invested_rotation_with_a_quiet_pair_holds_what_its_backtest_hol
     strategy = write_strategy(tmp_path, ROTATION)
     holdings: dict[int, dict[str, float]] = {}
 
-    async def trade() -> None:
+    async def trade() -> int:
         async with ccxt_account(name, bases, tmp_path, strategy=strategy) as (account, exchange, alerts):
             swarm = await account.start()
             await asyncio.sleep(2)  # A leap would break the streams that are still starting.
@@ -96,9 +99,10 @@ def test_a_fully_invested_rotation_with_a_quiet_pair_holds_what_its_backtest_hol
                 protected = [base for base in bases if held[base] > 1] if WAYS[name].stops else []
                 assert resting(exchange) == protected, swarm.events()
             assert alerts == [], swarm.events()
+            return exchange.fills[0].ms // 60_000
 
-    asyncio.run(trade())
-    expected = backtest(tmp_path, strategy, bases, range(min(holdings), max(holdings) + 1))
+    first_minute = asyncio.run(trade())  # A bar may close during the start, and its fees count too.
+    expected = backtest(tmp_path, strategy, bases, range(first_minute, max(holdings) + 1))[-len(holdings) :]
     assert list(holdings.values()) == [pytest.approx(each, rel=0.02, abs=0.001) for each in expected]
 
 
@@ -136,6 +140,40 @@ def test_a_stop_sells_while_the_swarm_is_down_and_the_next_start_books_it_once(
                 "BTCUSDT": spared.quantity,
             }
             assert not [each for each in swarm.events() if "transfer" in each or "foreign" in each]
+
+    asyncio.run(trade())
+
+
+@pytest.mark.events_max(60_000, "the request expires after 25 s")
+@pytest.mark.parametrize("name", ["kraken", "bitvavo"])
+@pytest.mark.ci_cases("kraken")
+def test_a_lost_stop_order_is_placed_again_once_its_request_has_expired(tmp_path: Path, name: str) -> None:
+    strategy = write_strategy(tmp_path, HOLD)
+    expiries_s: list[float] = []
+
+    async def trade() -> None:
+        async with ccxt_account(name, ("BTC",), tmp_path, strategy=strategy) as (account, exchange, _):
+            exchange.totals["BTC"] = Decimal(50)  # The exchange would accept a second stop order for these coins.
+            fetch = exchange.fetch
+
+            async def lose_first_stop(url: str, method: str, headers: dict[str, str], body: str | None) -> object:
+                if expiries_s or exchange.form.stop_type[1] not in (body or ""):
+                    return await fetch(url, method, headers, body)
+                if name == "kraken":
+                    expiries_s.append(datetime.fromisoformat(dict(parse_qsl(body))["deadline"]).timestamp())
+                else:
+                    expiries_s.append(
+                        sum(int(headers[f"BITVAVO-ACCESS-{key}"]) for key in ("TIMESTAMP", "WINDOW")) / 1e3
+                    )
+                raise ccxt.RequestTimeout(name)
+
+            with mock.patch.object(exchange, "fetch", lose_first_stop):
+                swarm = await account.start()
+                swarm.skip_to_close(before_s=3)
+                await until(lambda: resting(exchange) == ["BTC"], 45, what=lambda: f"a stop, after {swarm.events()}")
+            assert time.time() > expiries_s[0] + SETTLE_MS / 1e3
+            bought, stop = exchange.orders
+            assert stop.quantity == pytest.approx(bought.quantity, rel=Decimal("0.01"))
 
     asyncio.run(trade())
 

@@ -32,7 +32,7 @@ from core.exchanges.connectors.ccxt.exchange import (
 from core.exchanges.connectors.ccxt.markets import CcxtMarkets
 from core.exchanges.connectors.ccxt.messages import CcxtMessages
 from core.exchanges.connectors.ccxt.nonces import NonceOrder
-from core.exchanges.connectors.ccxt.order_ids import WAYS, Ways, id_there
+from core.exchanges.connectors.ccxt.order_ids import STOP_WINDOW_MS, WAYS, Ways, id_there
 from core.exchanges.connectors.ccxt.order_trades import fetch_order_trades
 from core.exchanges.connectors.ccxt.pace import PURPOSE, Purpose
 from core.exchanges.connectors.ccxt.refusals import code_of, is_definite
@@ -128,6 +128,7 @@ class CcxtConnector:
         self.captions: tuple[str, ...] = ()
         self.replays = venue.local is not None
         self.enforces_deadlines = self._ways.enforces_deadlines
+        self.stop_window_ms = 0 if self._ways.stops is None or self.enforces_deadlines else STOP_WINDOW_MS
 
     # Connecting
 
@@ -345,6 +346,8 @@ class CcxtConnector:
         params |= self._dialect.order_params
         if request.trigger_ticks:
             params |= self._ways.stops or {}
+            if self._ways.stop_expiry:
+                params[self._ways.stop_expiry] = exchange.iso8601(exchange.milliseconds() + STOP_WINDOW_MS)
         if price is not None and request.time_in_force in self._ways.in_force:
             words = self._ways.in_force[request.time_in_force]
             if words is None:

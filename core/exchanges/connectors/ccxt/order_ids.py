@@ -15,6 +15,10 @@ from typing import Final, Literal
 
 from core.model.orders import PREFIX, STOP_PREFIX, TimeInForce
 
+STOP_WINDOW_MS: Final = 10_000
+"""How long the request for a stop order stays valid at an exchange that enforces no deadlines. If it could arrive at
+any time, a lost one would leave its position without a stop until an operator resolved it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Ways:
@@ -60,6 +64,9 @@ class Ways:
     """None unless a stop order needs only `stopLossPrice`, and is found and cancelled like any other order. ccxt's
     `features` are no guide: for mexc, it turns an order with a trigger into a plain market order. The value names the
     order type in the exchange's own words, so that a trigger that ccxt drops causes a refusal, and no sale."""
+    stop_expiry: str = ""
+    """The parameter with the time at which the request for a stop order expires. An exchange with `stops` needs this,
+    `enforces_deadlines`, or an option that limits all requests to `STOP_WINDOW_MS`."""
     key_burst_s: int = 0
     """The cost, in seconds of ccxt's throttle, of the signed queries that one API key may make at once. If it is 0,
     they count against the limit of the host's address instead."""
@@ -68,7 +75,12 @@ class Ways:
 WAYS: Final[dict[str, Ways]] = {
     "binance": Ways(sandbox=True, enforces_deadlines=True, fee_asset="BNB", stops={}),
     "bitget": Ways(sandbox=True, fee_asset="BGB"),
-    "bitvavo": Ways("uuid", each_symbol=True, options={"operatorId": 1}, stops={"orderType": "stopLoss"}),
+    "bitvavo": Ways(
+        "uuid",
+        each_symbol=True,
+        options={"operatorId": 1, "BITVAVO-ACCESS-WINDOW": STOP_WINDOW_MS},
+        stops={"orderType": "stopLoss"},
+    ),
     "bybit": Ways(
         cancel="orderLinkId",
         query="",
@@ -98,6 +110,7 @@ WAYS: Final[dict[str, Ways]] = {
         trades_together=True,
         needs_rising_nonce=True,
         stops={"ordertype": "stop-loss"},
+        stop_expiry="deadline",
         key_burst_s=42,  # 14 of the 15 queries that the lowest tier allows
     ),
     # A high-frequency account lists orders and trades only by symbol.

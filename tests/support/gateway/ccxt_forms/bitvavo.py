@@ -73,6 +73,10 @@ class Bitvavo(Form):
 
     def respond(self, path: str, found: Selection) -> Any:
         match path:
+            case "/v2/order" if not (found.open or found.ended):
+                from ccxt import OrderNotFound
+
+                raise OrderNotFound('bitvavo {"errorCode":240,"error":"No order found."}')
             case "/v2/order":
                 return found.order
             case "/v2/ordersOpen":
