@@ -100,7 +100,7 @@ def test_a_sweep_is_counted_before_it_is_expanded(tmp_path: Path, monkeypatch: p
 def test_deep_and_incomplete_experiments_count_as_damaged(tmp_path: Path) -> None:
     (file := tmp_path / "experiments.jsonl").write_text(f'{DEEP}\n{{"label": 1}}\n', encoding="utf-8")
     assert experiment_log.read_experiments(file) == ([{"label": 1}], 1)
-    assert read_stored_experiments(file) == ((), (), 2)
+    assert read_stored_experiments(file) == ((), 2)
 
 
 def test_bad_themes_are_named_and_the_others_are_used(tmp_path: Path) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from core.commands.settings_flags import SETTINGS_FLAGS, flags_of
 from core.session.settings import RETIRED_SETTINGS, Settings
-from tests.bench import commands as bench_commands
 from tests.reference.pages import bench_page, monitor_page, reference
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser
@@ -72,13 +71,9 @@ def test_the_benchmarks_have_a_page_of_their_own():
     commands = next(action.choices for action in build_parser()._actions if action.dest == "command")
     benchmarks = next(action.choices for action in commands["bench"]._actions if isinstance(action.choices, dict))
     sections = {section.partition("\n")[0]: section for section in bench_page().split("\n## ")[1:]}
-    assert list(sections) == [
-        *(f"tradetui bench {name}" for name in benchmarks),
-        *(each.prog for each in bench_commands.build_parser()._children().values()),
-    ]
+    assert list(sections) == [f"tradetui bench {name}" for name in benchmarks]
     assert "## tradetui bench " not in reference()
-    assert "(../reference/commands.md#common-flags)" in sections["python -m tests.bench against"]
-    assert "(../reference/commands.md#flags-for-settings)" in sections["python -m tests.bench monitor"]
+    assert "(../reference/commands.md#common-flags)" in sections["tradetui bench toggles"]
 
 
 def test_no_empty_default_is_printed():
