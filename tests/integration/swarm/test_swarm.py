@@ -128,7 +128,7 @@ def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_dou
 
     book = check_books(asyncio.run(kill_each()))
     assert not book.state.open_decisions
-    assert book.state.spec.tick_sizes == (0.01, 1e-8)
+    assert book.state.spec.tick_sizes == (0.01, 1e-12)
     assert all(book.state.portfolio.realised), "both were traded"
 
 
