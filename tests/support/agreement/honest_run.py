@@ -181,7 +181,9 @@ class _Trial:
     def _is_excused(self, refusal: Refused) -> bool:
         """Return whether the node lacked the leader's inputs. Such a refusal is no vote against the leader."""
         if refusal.objection is Objection.OTHER_PRICES:
-            return any(self._closed_bars <= last for last in self._prices_differ_until.values())
+            # Up to the first step, each node fetches the bars that closed during its start, at its own pace.
+            is_starting = refusal.step <= self._first_step
+            return is_starting or any(self._closed_bars <= last for last in self._prices_differ_until.values())
         is_restarting = self._closed_bars <= self._restarting_until.get(refusal.node, -1)
         # A swarm can become ready just before a close. Its followers have then moved on when the first request arrives.
         is_before_start = refusal.step < self._first_step
