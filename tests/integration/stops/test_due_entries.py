@@ -149,8 +149,9 @@ def test_a_leader_gets_no_repetition_that_is_too_large_too_dear_or_too_late(tmp_
             assert await request(due._replace(entry=due.entry._replace(worst_ticks=10_300))) == refused
             swarm.exchange.move(100)
             assert await request(due._replace(lots=2 * due.lots)) == refused
-            offer = await request(due)
-            assert offer.payload
+            async with asyncio.timeout(2):
+                while not (offer := await request(due)).payload:  # The new quote is still on its way to the gateway.
+                    assert offer.obstacles == {0: ExitObstacle.TOO_DEAR}
             await swarm.trade(signals=0)
             assert await request(due) == refused
             applied = await leader._agreement.commit(offer.payload)
