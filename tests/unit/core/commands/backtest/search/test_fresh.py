@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import sys
+import tempfile
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -47,10 +48,12 @@ class Forgetful(Strategy):
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> Iterator[Path]:
-    for name in ("search_notes", "search_late_notes"):
-        (tmp_path / f"{name}.py").write_text("SIZES = []\nFACTOR = 1\n", encoding="utf-8")
-    yield tmp_path
+def project() -> Iterator[Path]:
+    # In CI, `tmp_path` is below /dev, whose modules count as the system's.
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        for name in ("search_notes", "search_late_notes"):
+            Path(folder, f"{name}.py").write_text("SIZES = []\nFACTOR = 1\n", encoding="utf-8")
+        yield Path(folder)
     for name in ("search_notes", "search_late_notes", "search_idea"):
         sys.modules.pop(name, None)
 
