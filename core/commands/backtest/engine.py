@@ -518,6 +518,7 @@ class _Run:
             period=self._period,
             fill=backtester.fill,
             account=backtester.settings.account,
+            has_own_limits=backtester.settings.limits_targets,
             curve=curve,
             orders=orders,
             holdings=self._ledger.starting_holdings,

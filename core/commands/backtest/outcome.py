@@ -102,6 +102,8 @@ class BacktestOutcome:
     """Some calls of each strategy, until the repeat check has used them."""
     account: str = "margin"
     """The setting `account`."""
+    has_own_limits: bool = False
+    """Whether the user has limited the targets, beyond the limits of default sizes."""
     credit: Credit | None = None
     """What the strategy did that a spot account cannot do. `review.reviewed` sets this."""
 

@@ -55,7 +55,8 @@ def material_changes(outcome: BacktestOutcome) -> Iterator[str]:
     cuts = {reason: each for reason, each in cuts.items() if each.count >= _CUT_SHARE_MIN * len(outcome.orders)}
     if "cash" in cuts and outcome.account == "spot":
         cuts.pop("leverage", None)  # Without credit, the cash is the tighter limit on the total.
-    if limits := [text for reason, text in _SIZE_LIMITS.items() if cuts.pop(reason, None)]:
+    unset = ("cash",) if outcome.has_own_limits else _SIZE_LIMITS  # A limit that the user set is named below.
+    if limits := [_SIZE_LIMITS[reason] for reason in unset if cuts.pop(reason, None)]:
         yield (
             f"positions were smaller than the strategy asked for, to fit {' and '.join(limits)}; to choose them"
             " yourself, return `sizes` or `Weights` that fit"
