@@ -45,8 +45,8 @@ class BookState:
         self._best_bid = -1
         self._best_ask = self._levels
 
-    def apply_to(self, stop: int) -> int:
-        """Apply the pending events before index `stop`, and return their number.
+    def apply_to(self, stop: int) -> None:
+        """Apply the pending events before index `stop`.
 
         A single vectorised assignment is correct: each event sets a level, and if a level occurs more than once, numpy
         keeps the last value.
@@ -61,7 +61,7 @@ class BookState:
             self._best_bid, self._best_ask = -1, self._levels
         cell = self._events.cell[first:stop]
         if not cell.size:
-            return stop - start
+            return
         self._lots[cell] = self._events.lots[first:stop]
         bids = cell[cell < self._levels]
         asks = cell[cell >= self._levels]
@@ -69,7 +69,6 @@ class BookState:
             self._best_bid = self._highest_bid(max(self._best_bid, int(bids.max())))
         if asks.size:
             self._best_ask = self._lowest_ask(min(self._best_ask, int(asks.min()) - self._levels))
-        return stop - start
 
     def best(self) -> tuple[int, int]:
         """Return the best bid and ask in ticks, with 0 for an empty side."""

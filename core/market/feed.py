@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.depth import BookState, DepthBook
-from core.market.events import Bars, MarketData
+from core.market.events import MarketData
 
 WINDOW_STEPS: Final = 64
 """Default length, in steps, of the windows of recent closes that `Feed.windows` returns."""
@@ -18,26 +18,17 @@ BOOK_LEVELS: Final = 20
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Step:
-    """The market at the end of one trading step. Arrays are read-only int64 [instruments]; prices are in ticks."""
+    """The market at the end of one trading step."""
 
     number: int
     """Step number, counted from 0 across all laps (passes through the recording)."""
     lap: int
-    position: int
-    """Index of the step within the current pass through the recording, from 0."""
     first_of_lap: bool
     last_of_lap: bool
     ts_ns: int
     """Unix time, in the recording, at which the step is complete."""
     close: NDArray[np.int64]
-    best_bid: NDArray[np.int64]
-    """Best bid; 0 if no book is recorded or the side is empty."""
-    best_ask: NDArray[np.int64]
-    volume: NDArray[np.int64]
-    """Lots traded within the step; 0 if the recording has no volumes."""
-    events: int
-    """Number of events consumed by the `advance_to` call that returned this step, including skipped steps and any
-    repeated warm-up; 0 if the feed did not move. No other field depends on how the feed reached the step."""
+    """Closes in ticks: read-only int64 [instruments]."""
 
 
 class Feed:
@@ -56,8 +47,6 @@ class Feed:
         self._books: list[BookState] = []
         self._lap = 0
         self._row = -1
-        self._step: Step | None = None
-        self._bars: Bars | None = None
         self._warm_up(0)
 
     @property
@@ -65,42 +54,21 @@ class Feed:
         return self._data
 
     @property
-    def steps_per_lap(self) -> int:
-        return self._layout.steps_per_lap
-
-    @property
-    def history_rows(self) -> int:
-        """Number of past closes per instrument in `history`: `HISTORY`, or at least 64 if the recording is short."""
-        return self._columns
-
-    @property
-    def step(self) -> Step | None:
-        """The current step; None before the first `advance_to`."""
-        return self._step
-
-    @property
     def listed(self) -> NDArray[np.bool_] | None:
         """Whether each instrument has had a price by the current step; None if all have."""
         return self._data.listed(self._row)
 
     @property
-    def bars(self) -> Bars:
-        """Open, high, low, close and volume of the current step. Raises RuntimeError before the first `advance_to`."""
-        if self._bars is None:
-            raise RuntimeError("the feed has not reached a step yet; call advance_to first")
-        return self._bars
-
-    @property
     def history(self) -> NDArray[np.float64]:
         """A C-order copy of the closes up to the current step, in the quote currency and oldest first.
 
-        It is float64 [instruments, history_rows]. Before the first step it holds the warm-up's closes. It has
+        It is float64 [instruments, history rows]. Before the first step it holds the warm-up's closes. It has
         fewer columns while the recording, or every symbol of a live market, has fewer bars.
         """
         return self._latest(min(self._columns, self._row + 1 - self._data.first_priced_row)).copy()
 
     def windows(self, length: int = WINDOW_STEPS) -> NDArray[np.float64]:
-        """Return the last `length` columns of `history`. Raises ValueError for a length outside 1..history_rows."""
+        """Return the last `length` columns of `history`. Raises ValueError if they do not fit into it."""
         if not 1 <= length <= self._columns:
             raise ValueError(f"a window of {length} steps does not fit the price history of {self._columns} steps")
         return self._latest(length).copy()
@@ -117,7 +85,7 @@ class Feed:
         return self._books[instrument].book(levels)
 
     def advance_to(self, step: int) -> Step:
-        """Consume every event up to the end of `step`, update the books and bars, and return the step.
+        """Consume every event up to the end of `step`, update the books, and return the step.
 
         A jump forward applies all events in between. A move backward, or into another lap (pass through the recording),
         restarts from the warm-up, so that no price carries over. Raises ValueError for a negative step.
@@ -126,11 +94,19 @@ class Feed:
             raise ValueError(f"step {step} is negative; steps count from 0")
         lap, position = divmod(step, self._layout.steps_per_lap)
         row = self._layout.first_trading_row + position
-        drained = self._warm_up(lap) if lap != self._lap or row < self._row else 0
-        drained += self._drain(row)
-        self._bars = self._data.events.bars(row)
-        self._step = self._step_at(step, lap, position, drained)
-        return self._step
+        if lap != self._lap or row < self._row:
+            self._warm_up(lap)
+        self._drain(row)
+        close = self._data.events.bars(row).close
+        close.setflags(write=False)
+        return Step(
+            number=step,
+            lap=lap,
+            first_of_lap=position == 0,
+            last_of_lap=position == self._layout.steps_per_lap - 1,
+            ts_ns=self._data.time_ns(row),
+            close=close,
+        )
 
     def read_again_from(self, step: int) -> None:
         """Make the next `advance_to` reread the bars from `step` onward, because a live market has changed them."""
@@ -140,8 +116,8 @@ class Feed:
         end = self._row % self._columns + self._columns + 1
         return self._ring[:, end - length : end]
 
-    def _warm_up(self, lap: int) -> int:
-        """Reset the feed, consume the lap's warm-up rows, and return the number of events consumed.
+    def _warm_up(self, lap: int) -> None:
+        """Reset the feed, and consume the lap's warm-up rows.
 
         Depth is applied from the start of the recording, because a book's snapshot may be earlier than the warm-up.
         """
@@ -149,16 +125,14 @@ class Feed:
         self._row = min(self._layout.library_rows, max(0, self._layout.first_trading_row - self._columns)) - 1
         self._ring.fill(np.nan)
         self._books = [BookState(depth) for depth in self._data.events.depth]
-        self._bars = None
-        return self._drain(self._layout.first_trading_row - 1)
+        self._drain(self._layout.first_trading_row - 1)
 
-    def _drain(self, row: int) -> int:
-        """Apply the events after the current row, up to and including `row`, and return their number."""
+    def _drain(self, row: int) -> None:
+        """Apply the events after the current row, up to and including `row`."""
         first = self._row + 1
         if first > row:
-            return 0
+            return
         events = self._data.events
-        drained = events.count(first, row + 1)
         # Skip older closes, which this same call would overwrite in the ring.
         kept = max(first, row + 1 - self._columns)
         closes = self._data.spec.price(events.closes(kept, row + 1))
@@ -168,29 +142,5 @@ class Feed:
             slots = np.arange(kept, row + 1) % self._columns
             self._ring[:, slots] = self._ring[:, slots + self._columns] = closes.T
         for state, depth in zip(self._books, events.depth, strict=True):
-            drained += state.apply_to(int(depth.ends[row]))
+            state.apply_to(int(depth.ends[row]))
         self._row = row
-        return drained
-
-    def _step_at(self, number: int, lap: int, position: int, drained: int) -> Step:
-        bars = self.bars
-        if self._books:
-            best = np.array([book.best() for book in self._books], dtype=np.int64)
-            best_bid, best_ask = best[:, 0], best[:, 1]
-        else:
-            best_bid, best_ask = self._data.events.best(self._row)
-        for array in (bars.close, bars.volume, best_bid, best_ask):
-            array.setflags(write=False)
-        return Step(
-            number=number,
-            lap=lap,
-            position=position,
-            first_of_lap=position == 0,
-            last_of_lap=position == self._layout.steps_per_lap - 1,
-            ts_ns=self._data.time_ns(self._row),
-            close=bars.close,
-            best_bid=best_bid,
-            best_ask=best_ask,
-            volume=bars.volume,
-            events=drained,
-        )

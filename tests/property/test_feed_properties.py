@@ -24,7 +24,7 @@ def markets(draw: st.DrawFn) -> MarketData:
     steps, instruments = draw(st.integers(161, 260)), draw(st.integers(1, 4))
     if draw(st.booleans()):
         return random_panel(seed, steps, instruments)
-    return random_ticks(seed, steps, instruments, quotes=draw(st.booleans()), depth=draw(st.booleans()))
+    return random_ticks(seed, steps, instruments, depth=draw(st.booleans()))
 
 
 def replayed(events: DepthEvents, stop: int) -> tuple[list[tuple[int, int]], list[tuple[int, int]]]:
@@ -73,7 +73,7 @@ def test_a_step_is_what_the_recording_says(data: MarketData, step: int) -> None:
     seen = feed.advance_to(step)
     row = data.layout.row_of(step)
     closes = data.closes(0, row + 1)
-    np.testing.assert_array_equal(feed.history, closes[:, -feed.history_rows :])
+    np.testing.assert_array_equal(feed.history, closes[:, -data.layout.history_rows :])
     np.testing.assert_array_equal(data.spec.price(seen.close), closes[:, -1])
     assert row + 1 - feed.history.shape[1] >= data.layout.library_rows
     for index, depth in enumerate(data.events.depth):
@@ -81,8 +81,6 @@ def test_a_step_is_what_the_recording_says(data: MarketData, step: int) -> None:
         book = feed.book(index, levels=1_000)
         assert [tuple(level) for level in book.bids.tolist()] == bids
         assert [tuple(level) for level in book.asks.tolist()] == asks
-        assert seen.best_bid[index] == (bids[0][0] if bids else 0)
-        assert seen.best_ask[index] == (asks[0][0] if asks else 0)
 
 
 @settings(max_examples=sized(20, full=60), deadline=None)

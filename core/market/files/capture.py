@@ -16,8 +16,8 @@ import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.events import MarketData, Quotes, TickEvents, Trades
-from core.market.files.capture_depth import FIRST_UPDATE_ID, check_books, depth_in_order
+from core.market.events import MarketData, TickEvents, Trades
+from core.market.files.capture_depth import FIRST_UPDATE_ID, depth_events
 from core.market.files.limits import check_cells
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, column_names, first_true, read_table
@@ -94,22 +94,19 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
         Trades(table.units("px", tick), table.lots("qty", lot), _ends(table["ts_ns"], ts_ns), table["ts_ns"])
         for table, (tick, lot) in zip(tables, sizes, strict=True)
     )
-    measured = list(zip(parts.values(), sizes, strict=True))
-    quotes = tuple(_quotes_of(part.quotes, tick, ts_ns) for part, (tick, _) in measured if part.quotes)
-    in_order = [depth_in_order(part.depth, each, ts_ns) for part, each in measured if part.depth is not None]
-    agreement = [
-        check_books(symbol, depth, part.quotes, tick)
-        for (symbol, part), depth, tick in zip(parts.items(), in_order, units.tick_sizes, strict=False)
-    ]
+    depth = tuple(
+        depth_events(part.depth, tick, lot, ts_ns)
+        for part, (tick, lot) in zip(parts.values(), sizes, strict=True)
+        if part.depth is not None
+    )
     return finish(
         recording,
         symbols=list(parts),
         units=units,
         ts_ns=ts_ns,
-        events=TickEvents(trades, quotes, tuple(depth.events for depth in in_order)),
+        events=TickEvents(trades, depth),
         step_label="second",
         step_text="1 second",
-        agreement=tuple(filter(None, agreement)),
     )
 
 
@@ -184,10 +181,6 @@ def _prices(part: _Parts) -> list[NDArray[np.float64]]:
 
 def _quantities(part: _Parts) -> NDArray[np.float64]:
     return np.concatenate([table["qty"] for table in (part.trades, part.depth) if table is not None])
-
-
-def _quotes_of(table: Table, tick_size: float, ts_ns: NDArray[np.int64]) -> Quotes:
-    return Quotes(table.units("bid", tick_size), table.units("ask", tick_size), _ends(table["ts_ns"], ts_ns))
 
 
 def _ends(event_ts_ns: NDArray[np.int64], row_ts_ns: NDArray[np.int64]) -> NDArray[np.int64]:

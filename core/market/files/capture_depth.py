@@ -2,37 +2,25 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.depth import BookState, DepthEvents
-from core.market.events import QuoteAgreement
 from core.market.files.limits import CELLS_PER_ROW_MAX
 from core.market.files.table import Table, first_true
 
 FIRST_UPDATE_ID: Final = "first_u"
 """Optional column with an update's first id (Binance's `U`). Without this column, missing updates are detected only if
-they cause a crossed book or best prices that differ from the quotes."""
+they cause a crossed book."""
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class OrderedDepth:
-    """Depth events in the order in which they are applied, with the source row of each event."""
-
-    events: DepthEvents
-    table: Table
-    row: NDArray[np.int64]
-    """Index of each event in the file, int64 [events]."""
-
-
-def depth_in_order(table: Table, units: tuple[float, float], ts_ns: NDArray[np.int64]) -> OrderedDepth:
+def depth_events(table: Table, tick_size: float, lot_size: float, ts_ns: NDArray[np.int64]) -> DepthEvents:
     """Sort one symbol's depth rows into the order in which they are applied.
 
-    `units` holds the tick size and the lot size; `ts_ns` (int64 [steps]) holds the end time of each row. Raises
-    MarketDataError if there is no snapshot, if update ids decrease or have a gap, or if an update sets a level twice.
+    `ts_ns` (int64 [steps]) holds the end time of each row. Raises MarketDataError if there is no snapshot, if update
+    ids decrease or have a gap, if an update sets a level twice, or if a book is crossed.
     """
     _check_update_ids(table)
     row, resets = _application_order(table)
@@ -40,16 +28,17 @@ def depth_in_order(table: Table, units: tuple[float, float], ts_ns: NDArray[np.i
         _check_no_gap(table, row)
     # An update received before its snapshot takes effect when the snapshot arrives.
     effective_ns = np.maximum.accumulate(table["ts_ns"][row])
-    prices, level = np.unique(table.units("px", units[0])[row], return_inverse=True)
+    prices, level = np.unique(table.units("px", tick_size)[row], return_inverse=True)
     cell = table["side"][row] * len(prices) + level
     events = DepthEvents(
         prices=prices,
         cell=cell.astype(np.int64),
-        lots=table.lots("qty", units[1])[row],
+        lots=table.lots("qty", lot_size)[row],
         resets=resets,
         ends=np.searchsorted(effective_ns, ts_ns, side="left").astype(np.int64),
     )
-    return OrderedDepth(events, table, row)
+    _check_books(events, table, row, tick_size)
+    return events
 
 
 def _check_update_ids(table: Table) -> None:
@@ -114,15 +103,11 @@ def _check_no_gap(table: Table, row: NDArray[np.int64]) -> None:
         table.refuse(int(later[found]), FIRST_UPDATE_ID, problem, "Record again, or add a snapshot after the gap")
 
 
-def check_books(symbol: str, depth: OrderedDepth, quotes: Table | None, tick_size: float) -> QuoteAgreement | None:
-    """Replay all depth once, and count how often the book's best prices match the quotes. Return None without quotes.
-
-    Each update is compared with the last quote whose id is not greater than the update's, if there is one. Raises
-    MarketDataError for a crossed book.
-    """
-    update_ids = depth.table["u"][depth.row]
+def _check_books(events: DepthEvents, table: Table, row: NDArray[np.int64], tick_size: float) -> None:
+    """Replay all events once, and refuse a crossed book. `row` holds the index of each event in `table`."""
+    update_ids = table["u"][row]
     group_ends = np.flatnonzero(np.diff(update_ids, append=update_ids[-1] + 1)) + 1
-    state = BookState(depth.events)
+    state = BookState(events)
     best = np.empty((len(group_ends), 2), dtype=np.int64)
     for group, end in enumerate(group_ends.tolist()):
         state.apply_to(end)
@@ -131,12 +116,5 @@ def check_books(symbol: str, depth: OrderedDepth, quotes: Table | None, tick_siz
     if crossed is not None:
         bid, ask = (best[crossed] * tick_size).tolist()
         problem = f"the rebuilt book is crossed after this update: bid {bid:.10g} is not below ask {ask:.10g}"
-        row = int(depth.row[group_ends[crossed] - 1])
-        depth.table.refuse(row, "px", problem, "Updates before this row are missing or wrong; record them again")
-    if quotes is None:
-        return None
-    in_force = np.searchsorted(quotes["u"], update_ids[group_ends - 1], side="right") - 1
-    known = in_force >= 0
-    recorded = np.column_stack((quotes.units("bid", tick_size), quotes.units("ask", tick_size)))[in_force[known]]
-    agreed = np.all(recorded == best[known], axis=1)
-    return QuoteAgreement(symbol, checks=int(known.sum()), agreed=int(agreed.sum()))
+        last = int(row[group_ends[crossed] - 1])
+        table.refuse(last, "px", problem, "Updates before this row are missing or wrong; record them again")

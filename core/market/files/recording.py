@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import NOTHING_WANTED, Wanted
-from core.market.events import Events, MarketData, QuoteAgreement, steps_per_year
+from core.market.events import Events, MarketData, steps_per_year
 from core.market.files.limits import check_instruments
 from core.market.layout import STEPS_LEAST, layout_of
 from core.market.units import PriceRange, tick_sizes_for, units_for, with_fine_ticks, with_scaled_units
@@ -71,20 +71,17 @@ def finish(
     recording: Recording,
     *,
     symbols: Sequence[str],
-    units: Instruments | tuple[float, float],
+    units: Instruments,
     ts_ns: NDArray[np.int64],
     events: Events,
     step_label: str,
     step_text: str,
-    agreement: tuple[QuoteAgreement, ...] = (),
 ) -> MarketData:
     """Validate the recording's size, and assemble its `MarketData`.
 
-    `units` may be a (tick size, lot size) pair for all instruments; `step_text` is, for example, `1 day`. Raises
-    MarketDataError for a recording with too few steps or too many instruments.
+    `step_text` is, for example, `1 day`. Raises MarketDataError for too few steps or too many instruments.
     """
     steps = len(ts_ns)
-    each = units if isinstance(units, Instruments) else Instruments(tuple(symbols), *units)
     steps_min = recording.wanted.steps_min
     if steps < steps_min:
         needs = "the pattern library and the warm-up need" if steps_min == STEPS_LEAST else "a backtest needs"
@@ -97,15 +94,15 @@ def finish(
         name=recording.name,
         title=f"{recording.name}: {count}, {step_text} per step",
         instruments=tuple(Instrument(index, symbol) for index, symbol in enumerate(symbols)),
-        tick_size=each.tick_size,
-        lot_size=each.lot_size,
+        tick_size=units.tick_size,
+        lot_size=units.lot_size,
         steps_total=steps,
         step_label=step_label,
         has_depth=bool(events.depth),
         source=recording.source,
         annualisation=recording.annualisation or steps_per_year(ts_ns[min(layout.first_trading_row, steps - 2) :]),
-        tick_sizes=each.tick_sizes,
-        lot_sizes=each.lot_sizes,
-        order_lots=each.order_lots,
+        tick_sizes=units.tick_sizes,
+        lot_sizes=units.lot_sizes,
+        order_lots=units.order_lots,
     )
-    return MarketData(spec, layout, ts_ns, events, agreement, stated_steps_per_year=recording.annualisation)
+    return MarketData(spec, layout, ts_ns, events, stated_steps_per_year=recording.annualisation)

@@ -182,10 +182,3 @@ class LiveBars:
 
     def bars(self, row: int) -> Bars:
         return Bars(*np.ascontiguousarray(self.table(row, row + 1)[0].T))
-
-    def count(self, first: int, stop: int) -> int:
-        return (stop - first) * int(self._bars.shape[1])
-
-    def best(self, row: int) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        none = np.zeros(self._bars.shape[1], np.int64)
-        return none, none

@@ -8,18 +8,15 @@ from dataclasses import fields, replace
 import numpy as np
 
 from core.market.depth import DepthEvents
-from core.market.events import Bars, Events, MarketData, PanelEvents, Quotes, TickEvents, Trades
+from core.market.events import Bars, Events, MarketData, PanelEvents, TickEvents, Trades
 from core.market.feed import Feed, Step
 
 
-def differences(a: Feed, b: Feed) -> list[str]:
-    """What two feeds disagree in, the events drained on the way apart."""
-    assert a.step is not None
-    assert b.step is not None
-    step_fields = [field.name for field in fields(Step) if field.name != "events"]
-    found = [f"step.{name}" for name in step_fields if not np.array_equal(getattr(a.step, name), getattr(b.step, name))]
-    bar_fields = [field.name for field in fields(Bars)]
-    found += [f"bars.{name}" for name in bar_fields if not np.array_equal(getattr(a.bars, name), getattr(b.bars, name))]
+def differences(a: Feed, b: Feed, number: int) -> list[str]:
+    """Advance two feeds to step `number`, and return what they disagree in."""
+    found = _differing_fields("step", a.advance_to(number), b.advance_to(number))
+    row = a.data.layout.row_of(number)
+    found += _differing_fields("bars", a.data.events.bars(row), b.data.events.bars(row))
     if not np.array_equal(a.history, b.history):
         found.append("history")
     if a.data.spec.has_depth:
@@ -28,6 +25,11 @@ def differences(a: Feed, b: Feed) -> list[str]:
             if not (np.array_equal(ours.bids, theirs.bids) and np.array_equal(ours.asks, theirs.asks)):
                 found.append(f"book {index}")
     return found
+
+
+def _differing_fields(kind: str, a: Step | Bars, b: Step | Bars) -> list[str]:
+    names = (field.name for field in fields(a))
+    return [f"{kind}.{name}" for name in names if not np.array_equal(getattr(a, name), getattr(b, name))]
 
 
 def _spoilt(values: np.ndarray, start: int) -> np.ndarray:
@@ -52,10 +54,6 @@ def spoilt_after(data: MarketData, row: int) -> MarketData:
                 Trades(_spoilt(t.price, int(t.ends[row])), _spoilt(t.lots, int(t.ends[row])), t.ends)
                 for t in data.events.trades
             ),
-            quotes=tuple(
-                Quotes(_spoilt(q.bid, int(q.ends[row])), _spoilt(q.ask, int(q.ends[row])), q.ends)
-                for q in data.events.quotes
-            ),
             depth=tuple(_spoilt_depth(depth, row) for depth in data.events.depth),
         )
     return replace(data, events=events, ts_ns=_spoilt(data.ts_ns, row + 1))
@@ -64,6 +62,4 @@ def spoilt_after(data: MarketData, row: int) -> MarketData:
 def look_ahead(make: Callable[[MarketData], Feed], data: MarketData, number: int) -> list[str]:
     """What a feed at step `number` shows of the time after it."""
     honest, spoilt = make(data), make(spoilt_after(data, data.layout.row_of(number)))
-    honest.advance_to(number)
-    spoilt.advance_to(number)
-    return differences(honest, spoilt)
+    return differences(honest, spoilt, number)

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.depth import DepthEvents
-from core.market.events import Bars, Events, MarketData, PanelEvents, Quotes, TickEvents, Trades
+from core.market.events import Bars, Events, MarketData, PanelEvents, TickEvents, Trades
 from core.market.feed import Feed
 from core.market.layout import layout_of
 from core.model.market.spec import Instrument, MarketSpec
@@ -17,15 +17,14 @@ Observation = dict[str, NDArray[np.float64]]
 
 
 def observe(feed: Feed, step: int) -> Observation:
-    """All that a feed shows at a step. `Step.events` is left out: it counts what the call drained, so it depends on
-    the path."""
+    """Return all that a feed shows at a step, and the bars of that step."""
     seen = feed.advance_to(step)
-    numbers = (seen.number, seen.lap, seen.position, seen.first_of_lap, seen.last_of_lap, seen.ts_ns)
+    numbers = (seen.number, seen.lap, seen.first_of_lap, seen.last_of_lap, seen.ts_ns)
     shown = {"step": np.array(numbers), "history": feed.history, "window": feed.windows(64), "windows": feed.windows(7)}
-    for name in ("close", "best_bid", "best_ask", "volume"):
-        shown[name] = getattr(seen, name)
+    shown["close"] = seen.close
+    bars = feed.data.events.bars(feed.data.layout.row_of(step))
     for name in ("open", "high", "low", "close", "volume"):
-        shown[f"bar {name}"] = getattr(feed.bars, name)
+        shown[f"bar {name}"] = getattr(bars, name)
     if feed.data.spec.has_depth:
         for index in range(len(feed.data.spec.instruments)):
             book = feed.book(index, levels=1_000)
@@ -53,11 +52,8 @@ def _spoilt(events: Events, row: int) -> Events:
     trades = tuple(
         Trades(_changed(t.price, t.ends[row], 101), _changed(t.lots, t.ends[row], 7), t.ends) for t in events.trades
     )
-    quotes = tuple(
-        Quotes(_changed(q.bid, q.ends[row], 101), _changed(q.ask, q.ends[row], 103), q.ends) for q in events.quotes
-    )
     depth = tuple(replace(d, lots=_changed(d.lots, d.ends[row], 11)) for d in events.depth)
-    return TickEvents(trades, quotes, depth)
+    return TickEvents(trades, depth)
 
 
 def _changed(values: NDArray[np.int64], first: int, by: int) -> NDArray[np.int64]:
@@ -82,12 +78,6 @@ class PeekingEvents:
     def bars(self, row: int) -> Bars:
         return self.events.bars(self._row("bars", row))
 
-    def count(self, first: int, stop: int) -> int:
-        return self.events.count(first, stop)
-
-    def best(self, row: int) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        return self.events.best(self._row("best", row))
-
     @property
     def depth(self) -> tuple[DepthEvents, ...]:
         if self.leak != "depth":
@@ -100,22 +90,20 @@ def random_panel(seed: int, steps: int, instruments: int) -> MarketData:
     return _data(PanelEvents(generator.integers(1, 10_000, (steps, instruments))), steps, instruments, False)
 
 
-def random_ticks(seed: int, steps: int, instruments: int, *, quotes: bool = False, depth: bool = False) -> MarketData:
+def random_ticks(seed: int, steps: int, instruments: int, *, depth: bool = False) -> MarketData:
     """Rows without events, several trades a row, levels that come and go, snapshots in the middle of a row."""
     generator = np.random.default_rng(seed)
-    trades, best, books = [], [], []
+    trades, books = [], []
     for _ in range(instruments):
         ends = np.cumsum(generator.integers(0, 4, steps)) + 1
         trades.append(Trades(generator.integers(1, 500, ends[-1]), generator.integers(1, 50, ends[-1]), ends))
-        ends = np.cumsum(generator.integers(0, 3, steps))
-        best.append(Quotes(generator.integers(1, 500, ends[-1]), generator.integers(1, 500, ends[-1]), ends))
         ends = np.cumsum(generator.integers(0, 6, steps))
         count, levels = int(ends[-1]), int(generator.integers(1, 700))
         resets = np.unique(generator.integers(0, count, generator.integers(1, 6)))
         prices = np.sort(generator.choice(5_000, levels, replace=False)) + 1
         cells = generator.integers(0, 2 * levels, count)
         books.append(DepthEvents(prices, cells, generator.integers(0, 3, count), resets, ends))
-    events = TickEvents(tuple(trades), tuple(best) if quotes else (), tuple(books) if depth else ())
+    events = TickEvents(tuple(trades), tuple(books) if depth else ())
     return _data(events, steps, instruments, depth)
 
 

@@ -6,6 +6,7 @@ import numpy as np
 
 from core.market.events import MarketData, PanelEvents
 from core.market.files.recording import Recording, finish
+from core.model.market.spec import Instruments
 
 ROWS = 200
 NOW = 1_700_000_000_000
@@ -19,4 +20,5 @@ def panel(symbols: tuple[str, ...] = ("AAA", "BBB")) -> MarketData:
     events = PanelEvents(close.astype(np.int64))
     recording = Recording("panel", "memory", annualisation=252.0)
     labels = {"step_label": "day", "step_text": "1 day"}
-    return finish(recording, symbols=symbols, units=(0.01, 1.0), ts_ns=ts_ns, events=events, **labels)
+    units = Instruments(tuple(symbols), 0.01, 1.0)
+    return finish(recording, symbols=symbols, units=units, ts_ns=ts_ns, events=events, **labels)

@@ -36,7 +36,7 @@ def test_the_layout_of_the_shipped_panel() -> None:
     data = load_market("us-stocks")
     assert (data.layout.library_rows, data.layout.history_rows) == (3_326, 252)
     feed = Feed(data)
-    assert feed.steps_per_lap == 8_313 - 3_326 - 252
+    assert data.layout.steps_per_lap == 8_313 - 3_326 - 252
     step = feed.advance_to(0)
     assert step.ts_ns == data.ts_ns[3_326 + 252]
     assert feed.history.shape == (20, 252)
@@ -45,40 +45,35 @@ def test_the_layout_of_the_shipped_panel() -> None:
     np.testing.assert_array_equal(data.spec.price(step.close), feed.history[:, -1])
     assert feed.windows().shape == (20, 64)
     np.testing.assert_array_equal(feed.windows(), feed.history[:, -64:])
-    assert step.events == 20
-    assert not step.best_bid.any()
 
 
 @pytest.mark.slow
 def test_a_new_feed_has_only_its_warm_up(data: MarketData) -> None:
     feed = Feed(data)
-    assert feed.step is None
     first = data.layout.library_rows
-    np.testing.assert_array_equal(feed.history, data.closes(first, first + feed.history_rows))
-    with pytest.raises(RuntimeError, match="advance_to"):
-        _ = feed.bars
+    np.testing.assert_array_equal(feed.history, data.closes(first, first + data.layout.history_rows))
 
 
 @pytest.mark.slow
 def test_every_step_of_two_laps(data: MarketData) -> None:
     feed = Feed(data)
-    for number in range(2 * feed.steps_per_lap):
+    for number in range(2 * data.layout.steps_per_lap):
         step = feed.advance_to(number)
-        row = data.layout.first_trading_row + number % feed.steps_per_lap
-        assert (step.number, step.lap, step.position) == (number, *divmod(number, feed.steps_per_lap))
-        assert step.first_of_lap == (step.position == 0)
-        assert step.last_of_lap == (step.position == feed.steps_per_lap - 1)
+        row = data.layout.first_trading_row + number % data.layout.steps_per_lap
+        lap, position = divmod(number, data.layout.steps_per_lap)
+        assert (step.number, step.lap) == (number, lap)
+        assert step.first_of_lap == (position == 0)
+        assert step.last_of_lap == (position == data.layout.steps_per_lap - 1)
         assert step.ts_ns == data.ts_ns[row]
-        np.testing.assert_array_equal(feed.history, data.closes(row + 1 - feed.history_rows, row + 1))
+        np.testing.assert_array_equal(feed.history, data.closes(row + 1 - data.layout.history_rows, row + 1))
         np.testing.assert_array_equal(data.spec.price(step.close), feed.history[:, -1])
 
 
 def test_a_new_lap_carries_nothing_across(data: MarketData) -> None:
     through, fresh = Feed(data), Feed(data)
-    for number in range(through.steps_per_lap + 1):
+    for number in range(data.layout.steps_per_lap + 1):
         through.advance_to(number)
-    fresh.advance_to(fresh.steps_per_lap)
-    assert differences(through, fresh) == []
+    assert differences(through, fresh, data.layout.steps_per_lap) == []
     first_lap = Feed(data)
     first_lap.advance_to(0)
     np.testing.assert_array_equal(first_lap.history, through.history)
@@ -86,44 +81,38 @@ def test_a_new_lap_carries_nothing_across(data: MarketData) -> None:
 
 def test_a_jump_drains_what_single_steps_drain(data: MarketData) -> None:
     one_by_one, at_once = Feed(data), Feed(data)
-    drained = sum(one_by_one.advance_to(number).events for number in range(25))
-    assert at_once.advance_to(24).events == drained > 0
-    assert differences(one_by_one, at_once) == []
-    assert at_once.advance_to(24).events == 0
+    for number in range(25):
+        one_by_one.advance_to(number)
+    assert differences(one_by_one, at_once, 24) == []
 
 
 def test_a_jump_past_the_whole_history(tmp_path: Path) -> None:
     data = load_market(panel(steps=600).write(tmp_path / "long.csv"))
     assert data.layout.history_rows == 180
     near, far = Feed(data), Feed(data)
-    last = near.steps_per_lap - 1
+    last = data.layout.steps_per_lap - 1
     for number in range(last + 1):
         near.advance_to(number)
-    far.advance_to(last)
-    assert differences(near, far) == []
-    far.advance_to(3)
-    near.advance_to(3)
-    assert differences(near, far) == []
+    assert differences(near, far, last) == []
+    assert differences(near, far, 3) == []
 
 
 def test_steps_cannot_be_changed_by_who_reads_them(data: MarketData) -> None:
     feed, other = Feed(data), Feed(data)
     step = feed.advance_to(0)
-    for array in (step.close, step.best_bid, step.best_ask, step.volume):
-        with pytest.raises(ValueError, match="read-only"):
-            array[0] = 1
+    with pytest.raises(ValueError, match="read-only"):
+        step.close[0] = 1
     feed.history[:] = 0.0
     feed.windows()[:] = 0.0
-    other.advance_to(0)
-    assert differences(feed, other) == []
+    assert differences(feed, other, 0) == []
 
 
 def test_a_bad_argument_is_named(data: MarketData) -> None:
     feed = Feed(data)
     with pytest.raises(ValueError, match="step -1 is negative"):
         feed.advance_to(-1)
-    with pytest.raises(ValueError, match=f"window of {feed.history_rows + 1} steps"):
-        feed.windows(feed.history_rows + 1)
+    with pytest.raises(ValueError, match=f"window of {data.layout.history_rows + 1} steps"):
+        feed.windows(data.layout.history_rows + 1)
 
 
 @pytest.mark.slow
@@ -134,32 +123,33 @@ def test_every_tick_is_in_the_bars() -> None:
     query = f"""
         WITH ticks AS (SELECT *, file_row_number AS n FROM read_parquet('{path}', file_row_number = true))
         SELECT (ts_ns // 1000000000 + 1) * 1000000000 AS ts_ns, arg_min(price, n) AS open, max(price) AS high,
-               min(price) AS low, arg_max(price, n) AS close, CAST(sum(quantity) AS BIGINT) AS volume,
-               count(*) AS ticks
+               min(price) AS low, arg_max(price, n) AS close, CAST(sum(quantity) AS BIGINT) AS volume
         FROM ticks GROUP BY 1 ORDER BY 1"""
     oracle = duckdb.sql(query).fetchnumpy()
     np.testing.assert_array_equal(data.ts_ns, oracle["ts_ns"])
     np.testing.assert_array_equal(data.closes(0, data.spec.steps_total)[0], oracle["close"])
     feed = Feed(data)
-    for number in range(feed.steps_per_lap):
-        step, bars, row = feed.advance_to(number), feed.bars, data.layout.row_of(number)
+    for number in range(data.layout.steps_per_lap):
+        row = data.layout.row_of(number)
+        bars = data.events.bars(row)
+        assert feed.advance_to(number).close[0] == bars.close[0]
         prices = (bars.open[0] / 4, bars.high[0] / 4, bars.low[0] / 4, bars.close[0] / 4)
         assert prices == tuple(oracle[name][row] for name in ("open", "high", "low", "close"))
-        assert (step.volume[0], step.events) == (oracle["volume"][row], oracle["ticks"][row])
+        assert bars.volume[0] == oracle["volume"][row]
 
 
 def test_a_second_without_a_trade_keeps_the_close(recordings: dict[str, MarketData]) -> None:
-    feed = Feed(recordings["capture"])
-    feed.advance_to(0)
+    data = recordings["capture"]
+    feed = Feed(data)
     quiet = 0
-    for number in range(1, feed.steps_per_lap):
-        before = feed.bars.close
-        step = feed.advance_to(number)
-        if step.volume[0] == 0:
+    for number in range(1, data.layout.steps_per_lap):
+        before = feed.advance_to(number - 1).close
+        bars = data.events.bars(data.layout.row_of(number))
+        if bars.volume[0] == 0:
             quiet += 1
-            assert (feed.bars.open == before).all()
-            assert (feed.bars.high == feed.bars.low).all()
-            assert (step.close == before).all()
+            assert (bars.open == before).all()
+            assert (bars.high == bars.low).all()
+            assert (feed.advance_to(number).close == before).all()
     assert quiet > 5
 
 
@@ -169,8 +159,8 @@ def test_a_second_without_a_trade_keeps_the_close(recordings: dict[str, MarketDa
 class OneRowAhead(Feed):
     """The mutation: books and closes drained one row too far."""
 
-    def _drain(self, row: int) -> int:
-        return super()._drain(row + 1)
+    def _drain(self, row: int) -> None:
+        super()._drain(row + 1)
 
 
 class BarOfTheNextRow(Feed):
@@ -178,8 +168,7 @@ class BarOfTheNextRow(Feed):
 
     def advance_to(self, step: int) -> Step:
         found = super().advance_to(step)
-        self._bars = self._data.events.bars(self._row + 1)
-        return found
+        return replace(found, close=self._data.events.bars(self._row + 1).close)
 
 
 @pytest.mark.parametrize("number", [0, 1, 13, 25])
@@ -189,7 +178,7 @@ def test_the_feed_never_looks_ahead(data: MarketData, number: int) -> None:
 
 def test_the_look_ahead_test_sees_an_off_by_one(data: MarketData) -> None:
     assert "history" in look_ahead(OneRowAhead, data, 12)
-    assert look_ahead(BarOfTheNextRow, data, 12)[-1].startswith("bars.")
+    assert look_ahead(BarOfTheNextRow, data, 12) == ["step.close"]
     if data.spec.has_depth:
         assert "book 0" in look_ahead(OneRowAhead, data, 12)
 
@@ -198,7 +187,7 @@ def test_the_feed_shows_nothing_of_the_library(data: MarketData) -> None:
     """The warm-up starts after the library's last row: the live part shares no close with it."""
     feed = Feed(data)
     first = data.layout.library_rows
-    assert feed.history_rows + feed.steps_per_lap == data.spec.steps_total - first
+    assert data.layout.history_rows + data.layout.steps_per_lap == data.spec.steps_total - first
     if isinstance(data.events, PanelEvents):
         library_spoilt = PanelEvents(data.events.close.copy())
         library_spoilt.close[:first] = 1

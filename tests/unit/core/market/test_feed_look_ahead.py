@@ -33,14 +33,13 @@ def test_shipped_steps_show_nothing_of_the_rows_after_them(market: str) -> None:
     ("leak", "shown"),
     [
         ("closes", ["history", "window", "windows"]),
-        ("bars", ["close", "volume", "bar open", "bar high", "bar low", "bar close", "bar volume"]),
-        ("best", ["best_bid", "best_ask"]),
-        ("depth", ["best_bid", "best_ask", "bids 0", "asks 0"]),
+        ("bars", ["close", "bar open", "bar high", "bar low", "bar close", "bar volume"]),
+        ("depth", ["bids 0", "asks 0"]),
     ],
 )
 def test_the_check_notices_one_row_of_look_ahead(leak: str, shown: list[str]) -> None:
     """The check is worth something only if it fails for a feed that is off by one: here is one for each source."""
-    data = random_ticks(11, 200, 1, quotes=True, depth=leak == "depth")
+    data = random_ticks(11, 200, 1, depth=leak == "depth")
     steps = range(data.layout.steps_per_lap - 1)
     assert all(leaks(data, step) == [] for step in steps)
     assert {name for step in steps for name in leaks(data, step, leak)} == set(shown)

@@ -38,7 +38,7 @@ def test_futures_ticks_is_the_shipped_tick_recording() -> None:
     assert data.spec.title == "futures-ticks: 1 instrument, 1 second per step"
     assert (data.spec.tick_size, data.spec.lot_size, data.spec.steps_total) == (0.25, 1.0, 34_171)
     assert (data.spec.step_label, data.spec.has_depth) == ("second", False)
-    assert data.events.count(0, 34_171) == 500_000
+    assert data.events.trades[0].ends[34_170] == 500_000
 
 
 def test_shipped_files_carry_provenance_and_checksums() -> None:
@@ -103,7 +103,7 @@ def test_ticks_of_the_user(tmp_path: Path, suffix: str) -> None:
     data = load_market(sheet.write(tmp_path / f"es{suffix}"))
     assert (data.spec.tick_size, data.spec.lot_size, data.spec.steps_total) == (0.01, 1.0, 180)
     assert data.spec.symbols == ("ES",)
-    assert data.events.count(0, 180) == len(sheet.rows)
+    assert data.events.trades[0].ends[179] == len(sheet.rows)
 
 
 def test_ticks_may_be_called_trades(tmp_path: Path) -> None:

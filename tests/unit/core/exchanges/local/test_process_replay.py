@@ -81,7 +81,8 @@ def test_the_exchange_shows_a_long_capture(source: str, tmp_path_factory: pytest
     for step in (0, 1, 100, data.layout.steps_per_lap + 1):
         assert_is_book_of(prices, feed, step)
         exchange.advance(step, prices.advance_to(step), 0)
-        seen = feed.advance_to(step)
+        feed.advance_to(step)
         for index in range(2):
             bids, asks = exchange.depth(index, 1, 0)
-            assert (bids[0][0], asks[0][0]) == (seen.best_bid[index], seen.best_ask[index])
+            book = feed.book(index)
+            assert (bids[0][0], asks[0][0]) == (book.bids[0, 0], book.asks[0, 0])

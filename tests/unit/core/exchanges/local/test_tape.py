@@ -11,6 +11,7 @@ from core.exchanges.local.tape import Bar, Pace, Tape
 from core.market.events import MarketData, TickEvents, Trades
 from core.market.files.recording import Recording, finish
 from core.market.intervals import INTERVALS, earlier_opening_ms, length_ms, next_opening_ms, opening_ms, zone_offset_ms
+from core.model.market.spec import Instruments
 from tests.support.market.tape import NOW, ROWS, panel
 
 
@@ -25,8 +26,9 @@ def ticks() -> MarketData:
     rows_ns = (seconds + 1) * 1_000_000_000 + NOW * 1_000_000
     labels = {"step_label": "second", "step_text": "1 second"}
     events = TickEvents((trades,))
+    units = Instruments(("BTCUSDT",), 0.01, 1.0)
     return finish(
-        Recording("ticks", "memory"), symbols=["BTCUSDT"], units=(0.01, 1.0), ts_ns=rows_ns, events=events, **labels
+        Recording("ticks", "memory"), symbols=["BTCUSDT"], units=units, ts_ns=rows_ns, events=events, **labels
     )
 
 

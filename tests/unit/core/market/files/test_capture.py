@@ -9,8 +9,11 @@ import duckdb
 import numpy as np
 import pytest
 
+from core.market.depth import BookState
 from core.market.feed import Feed
-from core.market.load import load_market
+from core.market.files.capture import _read_parts
+from core.market.files.capture_depth import _application_order
+from core.market.load import load_market, market_files
 from core.model.market.errors import MarketDataError
 from tests.support.market.recordings import CAPTURE_SOURCES, Sheet, capture, long_capture, panel, refused, write_capture
 
@@ -50,6 +53,29 @@ def assert_book_is(feed: Feed, instrument: int, expected: Book, levels: int) -> 
         np.testing.assert_array_equal(spec.quantity(ours[:, 1]), [q for _, q in theirs])
 
 
+def agreement_with_quotes(directory: Path) -> list[tuple[int, int]]:
+    """For each symbol, count the updates that have a quote, and those after which the rebuilt book agrees with it.
+
+    Each update is compared with the last quote whose id is not greater than the update's.
+    """
+    data = load_market(directory)
+    with duckdb.connect() as connection:
+        parts = _read_parts(connection, market_files(directory), str(directory))
+    counts = []
+    for part, events, tick_size in zip(parts.values(), data.events.depth, data.spec.tick_sizes, strict=True):
+        update_ids = part.depth["u"][_application_order(part.depth)[0]]
+        quotes = list(zip(part.quotes.units("bid", tick_size), part.quotes.units("ask", tick_size), strict=True))
+        state = BookState(events)
+        matches = []
+        for end in np.flatnonzero(np.diff(update_ids, append=update_ids[-1] + 1)) + 1:
+            state.apply_to(int(end))
+            quotes_so_far = np.searchsorted(part.quotes["u"], update_ids[end - 1], side="right")
+            if quotes_so_far:
+                matches.append(state.best() == quotes[quotes_so_far - 1])
+        counts.append((len(matches), sum(matches)))
+    return counts
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".parquet", ".csv"])
 def test_a_capture_becomes_steps_and_books(tmp_path: Path, suffix: str) -> None:
@@ -58,7 +84,7 @@ def test_a_capture_becomes_steps_and_books(tmp_path: Path, suffix: str) -> None:
     assert data.spec.title == "mine: 2 instruments, 1 second per step"
     assert data.spec.symbols == ("BTCUSDT", "ETHUSDT")
     assert (data.spec.tick_size, data.spec.lot_size, data.spec.has_depth) == (0.01, 0.01, True)
-    assert [(a.symbol, a.checks, a.agreed) for a in data.agreement] == [("BTCUSDT", 200, 200), ("ETHUSDT", 200, 200)]
+    assert agreement_with_quotes(directory) == [(200, 200), (200, 200)]
     feed = Feed(data)
     for number in (0, 1, 30, 7):
         step = feed.advance_to(number)
@@ -66,8 +92,7 @@ def test_a_capture_becomes_steps_and_books(tmp_path: Path, suffix: str) -> None:
             path = directory / f"spot_{symbol}_depth{suffix}"
             assert_book_is(feed, index, replayed(path, step.ts_ns), levels=6)
             book = feed.book(index)
-            assert (book.bids[0, 0], book.asks[0, 0]) == (step.best_bid[index], step.best_ask[index])
-            assert step.best_bid[index] <= step.close[index] <= step.best_ask[index]
+            assert book.bids[0, 0] <= step.close[index] <= book.asks[0, 0]
     with pytest.raises(LookupError, match="no instrument 2"):
         feed.book(2)
 
@@ -90,29 +115,27 @@ def test_a_later_snapshot_replaces_the_book(tmp_path: Path) -> None:
     mid = (sheets["quotes"].rows[-1][2] + sheets["quotes"].rows[-1][4]) / 2
     depth.rows += [[stamp, update_id, side, round(mid + shift, 2), 9.0, 1] for side, shift in ((0, -0.02), (1, 0.03))]
     feed = Feed(load_market(write_capture(tmp_path / "mine", {"btcusdt": sheets})))
-    step = feed.advance_to(feed.steps_per_lap - 1)
-    assert feed.book(0).bids.tolist() == [[step.best_bid[0], 900]]
-    assert feed.book(0).asks.tolist() == [[step.best_bid[0] + 5, 900]]
-    before = feed.advance_to(feed.steps_per_lap - 2)
+    last = feed.data.layout.steps_per_lap - 1
+    feed.advance_to(last)
+    bid = round(100 * (mid - 0.02))
+    assert feed.book(0).bids.tolist() == [[bid, 900]]
+    assert feed.book(0).asks.tolist() == [[bid + 5, 900]]
+    feed.advance_to(last - 1)
     assert len(feed.book(0).bids) == 6
-    assert before.best_ask[0] - before.best_bid[0] == 2
+    assert feed.book(0).asks[0, 0] - feed.book(0).bids[0, 0] == 2
 
 
-def test_quotes_that_differ_are_counted_and_not_refused(tmp_path: Path) -> None:
+def test_quotes_that_differ_are_not_refused(tmp_path: Path) -> None:
     sheets = capture()
     sheets["quotes"].set(50, "bid", sheets["quotes"].rows[49][2] - 0.01)
-    data = load_market(write_capture(tmp_path / "mine", {"btcusdt": sheets}))
-    assert (data.agreement[0].checks, data.agreement[0].agreed) == (200, 199)
+    assert agreement_with_quotes(write_capture(tmp_path / "mine", {"btcusdt": sheets})) == [(200, 199)]
 
 
-def test_without_depth_the_quotes_make_the_best_prices(tmp_path: Path) -> None:
+def test_without_depth_there_is_no_book(tmp_path: Path) -> None:
     sheets = capture()
-    quotes = sheets["quotes"]
     del sheets["depth"]
     feed = Feed(load_market(write_capture(tmp_path / "mine", {"btcusdt": sheets})))
-    step = feed.advance_to(5)
-    row = quotes.rows[feed.data.layout.row_of(5)]
-    assert (step.best_bid[0] / 100, step.best_ask[0] / 100) == (row[2], row[4])
+    feed.advance_to(5)
     assert not feed.data.spec.has_depth
     with pytest.raises(LookupError, match="no recorded order book depth"):
         feed.book(0)
@@ -122,8 +145,7 @@ def test_trades_alone_are_a_market(tmp_path: Path) -> None:
     path = capture()["trades"].write(tmp_path / "solusdt_trades.parquet")
     feed = Feed(load_market(path))
     assert feed.data.spec.symbols == ("SOLUSDT",)
-    step = feed.advance_to(0)
-    assert (step.best_bid.tolist(), step.best_ask.tolist()) == ([0], [0])
+    assert feed.advance_to(0).close[0] > 0
 
 
 def _cross(sheet: Sheet) -> None:
@@ -219,8 +241,7 @@ def test_first_update_ids_without_a_gap_are_taken(tmp_path: Path) -> None:
     sheets = capture()
     # Second 0 has no update, so the first after the snapshot's 1001 is 1002.
     with_first_ids(sheets["depth"])
-    data = load_market(write_capture(tmp_path / "mine", {"btcusdt": sheets}))
-    assert data.agreement[0].agreed == 200
+    assert agreement_with_quotes(write_capture(tmp_path / "mine", {"btcusdt": sheets})) == [(200, 200)]
 
 
 def test_a_gap_in_the_update_ids_is_refused(tmp_path: Path) -> None:
@@ -261,13 +282,13 @@ def test_files_beside_a_capture_are_refused(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("source", CAPTURE_SOURCES)
 def test_a_long_capture_agrees_with_its_quotes(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
-    data = load_market(long_capture(source, tmp_path_factory))
+    directory = long_capture(source, tmp_path_factory)
+    data = load_market(directory)
     assert data.spec.symbols == ("BTCUSDT", "ETHUSDT")
     assert (data.spec.tick_size, data.spec.steps_total) == (0.01, 651)
-    assert [a.symbol for a in data.agreement] == ["BTCUSDT", "ETHUSDT"]
-    for agreement in data.agreement:
-        assert agreement.checks > 6_000
-        assert agreement.agreed / agreement.checks >= 0.999
+    for checks, agreed in agreement_with_quotes(directory):
+        assert checks > 6_000
+        assert agreed / checks >= 0.999
 
 
 @pytest.mark.slow
@@ -286,11 +307,6 @@ def test_a_long_capture_rebuilds_as_one_row_at_a_time(source: str, tmp_path_fact
 def test_a_long_capture_drains_every_event(source: str, tmp_path_factory: pytest.TempPathFactory) -> None:
     directory = long_capture(source, tmp_path_factory)
     data = load_market(directory)
-    rows = {
-        part: sum(
-            duckdb.sql(f"SELECT count(*) FROM '{directory}/spot_{symbol}_{part}.parquet'").fetchall()[0][0]
-            for symbol in ("btcusdt", "ethusdt")
-        )
-        for part in ("trades", "quotes")
-    }
-    assert data.events.count(0, data.spec.steps_total) == sum(rows.values())
+    for symbol, trades in zip(("btcusdt", "ethusdt"), data.events.trades, strict=True):
+        rows = duckdb.sql(f"SELECT count(*) FROM '{directory}/spot_{symbol}_trades.parquet'").fetchall()[0][0]
+        assert trades.ends[-1] == rows
