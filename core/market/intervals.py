@@ -47,14 +47,6 @@ def next_opening_ms(interval: str, opening: int, offset_ms: int = 0) -> int:
     return opening + length_ms(interval)
 
 
-def earlier_opening_ms(interval: str, opening: int, count: int, offset_ms: int = 0) -> int:
-    if interval == "1M":
-        for _ in range(count):
-            opening = opening_ms(interval, opening - 1, offset_ms)
-        return opening
-    return opening - count * length_ms(interval)
-
-
 def zone_offset_ms(text: str) -> int:
     """Convert a UTC offset such as `0`, `-1:00` or `05:45` to ms. Raises ValueError outside -12:00 to +14:00."""
     found = re.fullmatch(r"([+-]?)(\d{1,2})(?::(\d{2}))?", text)

@@ -42,12 +42,11 @@ class OtlpError(RuntimeError):
 
 
 class SpanKind(IntEnum):
-    """The values of OpenTelemetry's `Span.SpanKind` enumeration."""
+    """The values that we use of OpenTelemetry's `Span.SpanKind` enumeration."""
 
     INTERNAL = 1
     SERVER = 2
     CLIENT = 3
-    PRODUCER = 4
     CONSUMER = 5
 
 

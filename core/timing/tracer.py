@@ -106,7 +106,8 @@ class CycleTracer:
         self._background_ns = [0] * len(NAMES)
         self._began_ns = 0
         self._coordinating = 0
-        self._last: tuple[int, int, tuple[tuple[int, int, int], ...]] = (0, 0, ())
+        self.last_intervals: tuple[int, int, tuple[tuple[int, int, int], ...]] = (0, 0, ())
+        """The last finished cycle's start, end, and (span index, start, end) of each interval, in ns."""
         self.last_own: tuple[tuple[str, int, int], ...] = ()
         """(name, start, end) in ns of the spans given to `add_own` in the running or last finished cycle."""
 
@@ -143,13 +144,6 @@ class CycleTracer:
         """Open the `quic_coordination` span. While it is open, `serialized` and `sent` record child spans of it."""
         return _Coordination(self, _COORDINATION) if self.timing else _UNTIMED
 
-    def add(self, index: int, start_ns: int, end_ns: int, count: int = 1) -> None:
-        """Record a finished interval of the span `NAMES[index]`, unless it began before the current cycle."""
-        if start_ns < self._began_ns:
-            return
-        self._intervals += index, start_ns, end_ns
-        self._counts[index] += count
-
     def add_own(self, intervals: tuple[tuple[str, int, int], ...]) -> None:
         """Record the intervals of the user's strategy, and of its parts, which are named `STRATEGY/PART`."""
         if self.timing:
@@ -178,7 +172,7 @@ class CycleTracer:
         from kernels.timeline import span_times  # commands that only measure the timer's cost must not load numba
 
         flat, wall_ns = self._intervals, end_ns - self._began_ns
-        self._last = (self._began_ns, end_ns, tuple(zip(flat[::3], flat[1::3], flat[2::3], strict=True)))
+        self.last_intervals = (self._began_ns, end_ns, tuple(zip(flat[::3], flat[1::3], flat[2::3], strict=True)))
         table = np.array(flat, np.int64)
         times_ns = span_times(table[1::3], np.minimum(table[2::3], end_ns), table[::3], _DEPTH_ARRAY)
         times_ns[1, _ROOT], self._counts[_ROOT] = wall_ns, 1
@@ -194,11 +188,6 @@ class CycleTracer:
             background_ms=background_ms,
             own_spans=own_spans(self.last_own) if self.last_own else (),
         )
-
-    @property
-    def last_intervals(self) -> tuple[int, int, tuple[tuple[int, int, int], ...]]:
-        """The last finished cycle's start, end, and (span index, start, end) of each interval, in ns."""
-        return self._last
 
 
 def own_spans(intervals: tuple[tuple[str, int, int], ...]) -> tuple[OwnSpan, ...]:

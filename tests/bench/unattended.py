@@ -28,7 +28,7 @@ from core.lab.bench.latency.measure import OpenVenue, client_environment
 from core.lab.bench.rows import Figure, Row
 from core.lab.bench.screen import Screen
 from core.lab.bench.swarm import START_TIMEOUT_S, process_ids, running_swarm, wait_for
-from core.market.pace import parse_pace
+from core.market.pace import seconds_per_step
 from core.model.records import SwarmSnapshot, VenueState
 from core.observe.client.link import SwarmLink
 from core.session.process.process_care import processor_s, resident_bytes
@@ -163,7 +163,7 @@ async def _live_swarm(
 async def _replaying_swarm(*, pace: str, toggles: str) -> AsyncIterator[_Swarm]:
     """Run `tradetui monitor` on the bundled prices during the block. Raises ConfigError or SessionError."""
     try:
-        parse_pace(pace)
+        seconds_per_step(pace)
     except ValueError as error:
         raise ConfigError(str(error)) from None
     # Unlike the other benchmarks' swarms, a monitor's swarm outlives this process.

@@ -16,7 +16,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from core.commands.launch.start import EarlierTotals, StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
-from core.market.pace import parse_pace
+from core.market.pace import seconds_per_step
 from core.model.hangs import hangs_json
 from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
@@ -457,7 +457,7 @@ def _pace(cycles: Sequence[CycleRecord], settings: Settings) -> dict[str, Any] |
     if pace is None:
         return None
     return {
-        "wanted_steps_per_s": 1.0 / parse_pace(settings.pace).seconds_per_step,
+        "wanted_steps_per_s": 1.0 / seconds_per_step(settings.pace),
         "steps_per_s": pace.steps_per_s,
         "late_ms": {"p50": pace.late_p50_ms, "p99": pace.late_p99_ms, "last": pace.late_last_ms},
     }

@@ -33,7 +33,8 @@ def match_days(table: Table, symbols: Sequence[str], choices: Choices, *, has_en
     if len(symbols) == 1 or is_intraday or not np.ptp(times % NS_PER_DAY):
         return ()
     days = times // NS_PER_DAY
-    eastern, doubtful = [], []
+    eastern = []
+    doubtful = []
     order = np.lexsort((times, table["instrument"]))
     for symbol, rows in zip(symbols, np.split(order, np.bincount(table["instrument"]).cumsum()[:-1]), strict=True):
         if len(rows) > 1 and np.median(np.diff(times[rows])) < _SHORTEST_DAY_NS:

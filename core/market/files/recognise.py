@@ -227,7 +227,9 @@ def with_price_before_volume(names: Sequence[str], sample: Sequence[Sequence[str
 
 def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], choices: Choices = NO_CHOICES) -> Form:
     """Identify each column's role from its name, the `sample` rows and the user's choices. Raises Unrecognised."""
-    price, layout, as_version_7 = choices.price, choices.layout, choices.as_version_7
+    price = choices.price
+    layout = choices.layout
+    as_version_7 = choices.as_version_7
     columns = _Columns(names, sample)
     time, clock = columns.time()
     others = [place for place in range(len(names)) if place not in (time, clock)]

@@ -245,7 +245,8 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
             shutil.copyfileobj(io.TextIOWrapper(old, "utf-8-sig" if encoding == "utf_8" else encoding), new)
         head, is_cut = _head(file)
     if head.lstrip().startswith(b"{") and _is_document(head) and (rows := _unwrapped(file, scratch)):
-        file, packing = rows, _PLAIN
+        file = rows
+        packing = _PLAIN
         head, is_cut = _head(file)
     text = codecs.getincrementaldecoder("utf-8-sig")().decode(head)
     lines = text.splitlines()

@@ -383,13 +383,6 @@ class BarFeed:
 
     # Waiting
 
-    async def until(self, step: int, closing_ms: int) -> bool:
-        """Wait for all bars of a step, at most until `closing_ms` in exchange time. Return whether they arrived."""
-        while not self.has(step):
-            if self.is_far_ahead(step) or not await self._wait(closing_ms):
-                return False
-        return True
-
     async def until_settled(self, step: int, closing_ms: int, also: Collection[int] = ()) -> bool:
         """Wait for the bars of `step` until `is_settled(step, also)` holds, and return True.
 

@@ -78,7 +78,8 @@ class LiveBars:
 
         Store nothing if one of them is known, the row has been carried, or the next row has begun.
         """
-        slot, instruments = row % self.rows_kept, np.array(list(bars), np.intp)
+        slot = row % self.rows_kept
+        instruments = np.array(list(bars), np.intp)
         if self._rows[(row + 1) % self.rows_kept] > row or not self._occupy(row):
             return False
         if self._is_filled[slot] or any(self._known[slot, instruments].tolist()):

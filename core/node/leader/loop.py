@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from core.market.live.quiet_period import QUIET
-from core.market.pace import parse_pace
+from core.market.pace import seconds_per_step
 from core.model.node_status import FOLLOWING, PAUSED, Duty, ExitObstacle, done
 from core.model.records import CycleRecord, Severity, VenueState
 from core.model.state.due_targets import LONG_BAR_MS
@@ -87,7 +87,7 @@ class LeaderLoop:
         self._on_cycle = on_cycle
         self._is_lockstep = needs_lockstep(settings, parts.prices)
         self._slowdown = slowdown
-        self._pacer = Pacer(parse_pace(settings.pace).seconds_per_step)
+        self._pacer = Pacer(seconds_per_step(settings.pace))
         self._slow_pace = SlowPace(context.state, self._pacer)
         self._task: asyncio.Task[None] | None = None
         self._late_ms: float | None = None

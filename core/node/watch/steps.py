@@ -6,7 +6,7 @@ from collections.abc import Sized
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from core.market.pace import parse_pace
+from core.market.pace import seconds_per_step
 from core.model.state.machine import SwarmState
 from core.model.toggles import DtwKernel
 from core.node.watch.debts import Account
@@ -59,7 +59,7 @@ class Workload:
         """Return the further time for `step`. `is_first` means that no step was decided since this node started."""
         settings = self.settings
         strategies = len(self.analysis.strategies)
-        seconds = parse_pace(settings.pace).seconds_per_step + self._matching_s(state)
+        seconds = seconds_per_step(settings.pace) + self._matching_s(state)
         # The normal grace covers one strategy. The peers may run each of them only after the leader has.
         seconds += 2 * max(0, strategies - 1) * STRATEGY_S
         if is_first:

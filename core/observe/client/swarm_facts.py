@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from core.market.pace import parse_pace
+from core.market.pace import seconds_per_step
 from core.model.node_status import DailyLoss, InstrumentStatus, MarketStatus, WaitingExit
 from core.model.phase import RunState
 from core.model.records import SwarmSnapshot
@@ -85,7 +85,7 @@ def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
 def step_interval_s(snapshot: SwarmSnapshot) -> float:
     """Return the time between two steps of a live or paced market; 0 if cycles follow each other at once."""
     market = market_of(snapshot)
-    return market.step_ms / 1e3 if market else parse_pace(str(snapshot.settings.get("pace", "max"))).seconds_per_step
+    return market.step_ms / 1e3 if market else seconds_per_step(str(snapshot.settings.get("pace", "max")))
 
 
 def _is_overdue(snapshot: SwarmSnapshot) -> bool:

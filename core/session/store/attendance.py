@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from core.market.pace import parse_pace
+from core.market.pace import seconds_per_step
 from net.storage.files import take_lock
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ UNATTENDED_PACE: Final = f"one cycle every {UNATTENDED_INTERVAL_S:g} s"
 def runs_endlessly_at_full_speed(settings: Settings) -> bool:
     """Return whether the swarm repeats recorded prices at the embedded venue, with no pace and no last cycle."""
     is_simulated = not settings.market and not settings.venue_address
-    is_paced = parse_pace(settings.pace).seconds_per_step > 0
+    is_paced = seconds_per_step(settings.pace) > 0
     return is_simulated and not is_paced and not settings.cycles
 
 

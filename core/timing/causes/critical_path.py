@@ -87,7 +87,8 @@ class ProcessRecord:
         self.quorums: list[tuple[int, int]] = []
         """When each quorum was completed, and by which peer."""
         for event in excerpt.events:
-            start_ns, end_ns = event.start_ns + shift_ns, event.end_ns + shift_ns
+            start_ns = event.start_ns + shift_ns
+            end_ns = event.end_ns + shift_ns
             match event.kind:
                 case EventKind.SENT:
                     self.sends[event.key].append((start_ns, end_ns))

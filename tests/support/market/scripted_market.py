@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, suppress
 
 from aiohttp import web
 
+from core.market.live.bar_feed import BarFeed
 from core.market.live.source import OpenedBar
 from core.model.market.spec import Instruments
 from tests.support.waiting import until
@@ -106,3 +107,8 @@ async def following(work: object) -> AsyncIterator[Callable[[Callable[[], object
         task.cancel()
         with suppress(asyncio.CancelledError):
             await task
+
+
+async def until_complete(feed: BarFeed, step: int, closing_ms: int) -> bool:
+    """Wait for all bars of a step, at most until `closing_ms` in exchange time. Return whether they arrived."""
+    return await feed.until_true(lambda: feed.has(step), closing_ms)

@@ -19,7 +19,6 @@ from core.exchanges.local.rejects import VenueReject
 from core.exchanges.local.tape import Bar, PublicTrades, Tape
 from core.market.intervals import (
     INTERVALS,
-    earlier_opening_ms,
     length_ms,
     next_opening_ms,
     opening_ms,
@@ -225,7 +224,7 @@ class PublicMarket:
             end = next_opening_ms(interval, last, offset_ms)
             if (found := self.break_around(at, last, end)) is None:
                 yield last, end
-                last = earlier_opening_ms(interval, last, 1, offset_ms)
+                last = opening_ms(interval, last - 1, offset_ms)
             else:
                 last = opening_ms(interval, found[0] - 1, offset_ms)
 

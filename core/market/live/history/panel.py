@@ -62,7 +62,8 @@ def with_live_layout(data: MarketData, start_ns: int, history_rows: int) -> Mark
 
 def in_units(data: MarketData, instruments: Sequence[int], traded: Instruments) -> MarketData:
     """Return the `instruments` of a table of bars under the names and in the units of `traded`."""
-    events, spec = data.events, data.spec
+    events = data.events
+    spec = data.spec
     assert isinstance(events, PanelEvents)
     table = np.empty((len(events.close), len(instruments), 5), np.int64)
     for new, at in enumerate(instruments):
@@ -103,7 +104,8 @@ def with_every_step(data: MarketData, step_ns: int) -> MarketData:
 
     Rows that are not aligned with most others, as after an outage, are dropped. A day may begin at local midnight.
     """
-    events, spec = data.events, data.spec
+    events = data.events
+    spec = data.spec
     assert isinstance(events, PanelEvents)
     if (np.diff(data.ts_ns) == step_ns).all():
         return data

@@ -7,7 +7,7 @@ import time
 from statistics import fmean, median
 from typing import Final
 
-from core.market.pace import parse_pace
+from core.market.pace import seconds_per_step
 from core.model.node_status import Duty
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles
@@ -46,7 +46,7 @@ def next_cycle_s(snapshot: SwarmSnapshot, now_ns: int) -> float:
         return bar_s
     if not snapshot.cycles or "pace" not in snapshot.settings:
         return 0.0
-    pace_s = parse_pace(str(snapshot.settings["pace"])).seconds_per_step
+    pace_s = seconds_per_step(str(snapshot.settings["pace"]))
     since_s = max(0.0, (now_ns - snapshot.cycles[-1].started_ns) / 1e9)
     return -since_s % pace_s if pace_s else 0.0  # The cycles of an earlier profile have no records.
 

@@ -16,7 +16,7 @@ def _finish(intervals: list[tuple[str, int, int]], wall_ns: int) -> dict[str, fl
     tracer = CycleTracer()
     base = tracer.begin()
     for name, start, end in intervals:
-        tracer.add(INDEX[name], base + start, base + end)
+        tracer._intervals += INDEX[name], base + start, base + end
     _, times = tracer.finish(base + wall_ns)
     result = {name: times.exclusive_ms[i] * 1e6 for name, i in INDEX.items()}
     result["untimed"] = times.untimed_ms * 1e6

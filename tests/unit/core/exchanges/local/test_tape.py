@@ -10,7 +10,7 @@ from hypothesis import given
 from core.exchanges.local.tape import Bar, Pace, Tape
 from core.market.events import MarketData, TickEvents, Trades
 from core.market.files.recording import Recording, finish
-from core.market.intervals import INTERVALS, earlier_opening_ms, length_ms, next_opening_ms, opening_ms, zone_offset_ms
+from core.market.intervals import INTERVALS, length_ms, next_opening_ms, opening_ms, zone_offset_ms
 from core.model.market.spec import Instruments
 from tests.support.market.tape import NOW, ROWS, panel
 
@@ -93,7 +93,7 @@ def test_every_moment_is_in_one_kline(interval: str, time_ms: int, zone: str) ->
     after = next_opening_ms(interval, opening, offset_ms)
     assert opening <= time_ms < after
     assert opening_ms(interval, opening, offset_ms) == opening
-    assert earlier_opening_ms(interval, after, 1, offset_ms) == opening
+    assert opening_ms(interval, after - 1, offset_ms) == opening
 
 
 def test_weeks_begin_on_monday_and_months_on_the_first() -> None:

@@ -15,6 +15,7 @@ from core.market.live.books import LiveBooks
 from core.market.live.live_bars import LiveBars
 from core.market.live.source import OpenedBar, SourceError
 from tests.support.market.live_exchange import STEP_MS, Exchange, market_now
+from tests.support.market.scripted_market import until_complete
 
 
 def parts(steps_ago: int, untraded: frozenset[tuple[int, int]] = frozenset()) -> tuple[BarFeed, LiveBars, Exchange]:
@@ -28,7 +29,7 @@ def test_what_was_missed_is_asked_for_and_a_bar_without_a_trade_repeats_the_clos
         feed, bars, exchange = parts(20, frozenset({(1, 4), (1, 5)}))
         running = asyncio.create_task(feed.run())
         step = feed.newest_closed() - 2
-        assert await feed.until(step, exchange.market.closing_ms(step + 10))
+        assert await until_complete(feed, step, exchange.market.closing_ms(step + 10))
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
         table = bars.table(bars.first, bars.first + step + 1)
@@ -57,8 +58,8 @@ def test_a_bar_of_the_stream_wakes_who_waits_for_it_and_is_not_asked_for() -> No
         running = asyncio.create_task(feed.run())
         await asyncio.sleep(0)
         assert exchange.teller is not None
-        assert not await feed.until(0, exchange.market.closing_ms(0) - 500), "half of it is there, at most"
-        waiting = asyncio.create_task(feed.until(0, exchange.market.closing_ms(20)))
+        assert not await until_complete(feed, 0, exchange.market.closing_ms(0) - 500), "half of it is there, at most"
+        waiting = asyncio.create_task(until_complete(feed, 0, exchange.market.closing_ms(20)))
         for instrument in (0, 1):
             await asyncio.sleep(0)
             assert not waiting.done()

@@ -18,6 +18,7 @@ from core.strategy.api import Market, Strategy
 from core.strategy.load import history_of
 from core.strategy.user.history import BarHistory, HistoryError, strict_window
 from tests.support.market.live_exchange import Exchange, market_now
+from tests.support.market.scripted_market import until_complete
 from tests.support.state.own_strategy import daily_bars, markets_at, run_strategy, write_strategy
 
 
@@ -93,7 +94,7 @@ def test_a_live_market_has_the_longest_history_after_a_restart_and_shows_correct
 
     async def catch_up() -> None:
         running = asyncio.create_task(feed.run())
-        assert await feed.until(step, market.closing_ms(step) + 60_000)
+        assert await until_complete(feed, step, market.closing_ms(step) + 60_000)
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 
