@@ -15,6 +15,7 @@ import signal
 from functools import partial
 from typing import Any
 
+from textual._styles_cache import StylesCache
 from textual.await_complete import AwaitComplete
 from textual.cache import LRUCache
 from textual.css.styles import RenderStyles
@@ -41,6 +42,7 @@ _parse_rules: Any = getattr(Stylesheet, "_parse_rules", None)
 _compositor_refresh: Any = getattr(Screen, "_compositor_refresh", None)
 _sigcont_application: Any = getattr(LinuxDriver, "_sigcont_application", None)
 _input_parser: Any = getattr(linux_driver, "XTermParser", None)
+_get_inner_outer: Any = getattr(StylesCache, "get_inner_outer", None)
 _parsed: LRUCache[Any, Any] = LRUCache(256)
 """Cache of parsed stylesheet rules, keyed by theme variables and CSS source."""
 _dismiss = Screen.dismiss
@@ -171,6 +173,8 @@ def _speed_up_styles() -> None:
     Stylesheet._parse_rules = _parse_rules_once  # type: ignore[method-assign]
     Stylesheet._process_component_classes = _style_parts_on_demand  # type: ignore[method-assign]
     Screen._compositor_refresh = _render_unless_discarded  # type: ignore[method-assign]
+    # This cached method ignores its instance, but would keep it, and so the lines of up to 1,024 removed widgets.
+    StylesCache.get_inner_outer = staticmethod(partial(_get_inner_outer, None))  # type: ignore[assignment]
 
 
 def mend_textual() -> None:
