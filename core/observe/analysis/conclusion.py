@@ -48,6 +48,8 @@ class Conclusion:
     last: Toggles
     cycles: Sequence[CycleRecord] = ()
     """The latest cycles of the last setting; empty if no cycle has run."""
+    cycle_ms: float = 0.0
+    """The mean time of those cycles."""
     total: Gain | None = None
     """The gain of the last setting over the first; None if they are the same."""
     keys: tuple[ResultRow, ...] = ()
@@ -56,11 +58,6 @@ class Conclusion:
     next_step: ResultRow | Suggestion | Halving | None = None
     """A measured gain that the last setting forgoes, or else the adviser's best key, or else a change of the code."""
     is_overloaded: bool = False
-
-    @property
-    def cycle_ms(self) -> float:
-        """The mean of the latest cycles."""
-        return fmean(record.wall_ms for record in self.cycles)
 
     @property
     def has_drifted(self) -> bool:
@@ -111,6 +108,7 @@ def conclude(
         first=first.toggles,
         last=last.toggles,
         cycles=last.cycles,
+        cycle_ms=fmean(record.wall_ms for record in last.cycles),
         total=total,
         keys=_helpful_keys(table, first.toggles, last.toggles),
         bottleneck=_bottleneck(last.cycles, snapshot.loop.spans),

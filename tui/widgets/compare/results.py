@@ -6,8 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
 from core.observe.analysis.adviser import Suggestion
-from core.observe.analysis.conclusion import Conclusion, conclude
-from core.observe.analysis.prediction.gains import LazyGains
+from core.observe.analysis.conclusion import Conclusion
 from core.observe.analysis.results.change import UNDISTURBED
 from core.observe.analysis.results.measures import Basis
 from core.observe.analysis.results.table import ResultRow, Results, ResultTable
@@ -128,8 +127,7 @@ class ResultsPanel(TablePanel):
             earlier, conclusion = self._concluded
             if earlier.key_results is view.key_results and earlier.advice == view.advice:
                 return conclusion
-        gains = LazyGains() if view.advice is None else view.gains  # Until the adviser has judged, a key may gain more.
-        conclusion = conclude(view.key_results, view.snapshot, advice=view.advice or (), gains=gains)
+        conclusion = view.conclusion()
         self._concluded = (view, conclusion)
         return conclusion
 
