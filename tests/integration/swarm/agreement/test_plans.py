@@ -10,6 +10,7 @@ from random import Random
 import pytest
 
 from core.model.verification import Verification
+from core.node.failed_calls import PAUSES_S
 from core.orders.accounting.verify import verify
 from core.strategy.api import Targets
 from tests.support.agreement.rig import (
@@ -17,6 +18,7 @@ from tests.support.agreement.rig import (
     BYZANTINE,
     DEFAULT,
     LONG_ABOVE_98,
+    PATIENCE_S,
     RAFT,
     STOP_AT_CLOSE,
     STRATEGY,
@@ -178,7 +180,7 @@ def test_a_strategy_that_works_only_on_the_leader_trades_only_if_it_is_trusted(t
             for node in rig.nodes.values():
                 if node is not leader:
                     change_strategy(node, lambda market: 1 / 0)
-            await rig.trade_bars()
+            await rig.trade_bars(timeout_s=PATIENCE_S + sum(PAUSES_S))  # The next leader repeats its failed call.
             assert bool(rig.orders()) is sells
             await rig.swarm.told("this node's strategy failed")
 
