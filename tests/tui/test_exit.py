@@ -3,10 +3,12 @@
 import asyncio
 
 import pytest
+from rich.console import Console
 
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import monitor
 from tui.app import FRAME_S, MonitorApp
+from tui.cli.running import print_conclusion
 from tui.screens import SCREENS
 
 
@@ -25,6 +27,18 @@ def test_an_exit_while_a_screen_is_being_built_is_not_a_crash(mode, monkeypatch)
     monkeypatch.setattr(SCREENS[mode], "panels", exit_and_build)
     asyncio.run(app.run_async(headless=True))
     assert app.return_code == 0
+
+
+def test_a_monitor_that_is_closed_before_its_first_frame_still_has_results():
+    app, client = monitor()
+
+    async def close_at_once():
+        asyncio.get_running_loop().call_soon(app.exit, False)
+        assert await app.run_async(headless=True) is False
+        await print_conclusion(app, Console())
+
+    asyncio.run(close_at_once())
+    assert app.live.snapshot.cycles == client.snapshot().cycles
 
 
 @pytest.mark.slow
