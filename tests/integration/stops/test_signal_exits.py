@@ -43,7 +43,7 @@ async def is_alerted_once(swarm: Situation, cause: str) -> None:
     assert (await read_status(swarm.rig.swarm.session))["waiting_exits"] == [alert]
 
 
-@pytest.mark.ci_cases("bft")
+@pytest.mark.ci_cases("ccxt")
 def test_on_short_bars_an_exit_does_not_chase_a_falling_price(stage: Stage) -> None:
     async def play() -> None:
         async with stage.situation(step="1s") as swarm:
