@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 import subprocess
 
 import pytest
 
+from core.observe.program.monitors.source import ProgramSource
+from core.session.store import Session
 from tests.support.profiling.command import CYCLE, TRADETUI, result_in, without_growth, write_bot
-from tests.support.waiting import block_until
+from tests.support.waiting import block_until, until
 
 pytestmark = pytest.mark.slow
 
@@ -24,7 +27,8 @@ print("finished")
 
 @pytest.fixture
 def command(tmp_path):
-    words = [TRADETUI, "profile", *CYCLE, "--json", "result.json", "--", *write_bot(tmp_path, ECHO_SIGNALS)]
+    flags = ("--json", "result.json", "--session", "session")
+    words = [TRADETUI, "profile", *CYCLE, *flags, "--", *write_bot(tmp_path, ECHO_SIGNALS)]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(
         words,
@@ -44,12 +48,21 @@ def command(tmp_path):
             (tmp_path / "end").touch()
 
 
+async def wait_for_collected_cycles(session):
+    source = ProgramSource(session, read_only=True)
+    await source.connect()
+    await until(lambda: source.cycles, 120)
+    await source.close()
+
+
 def test_each_signal_arrives_once_and_a_fatal_one_ends_the_command_too(command, tmp_path):
     for send in (os.killpg, os.kill):
         send(command.pid, signal.SIGINT)
         assert command.stdout.readline() == "SIGINT\n"
         os.kill(command.pid, signal.SIGUSR1)  # It is relayed after any second copy of SIGINT.
         assert command.stdout.readline() == "SIGUSR1\n"
+    # The probe sends at intervals, and a fatal signal loses what it has not sent.
+    asyncio.run(wait_for_collected_cycles(Session(tmp_path / "session")))
     command.terminate()
     output, errors = command.communicate()
     assert (output, without_growth(errors)) == ("", "")
