@@ -415,10 +415,7 @@ def _readmits_only(node: int, before: Membership, after: Membership) -> bool:
     row = after.member(node)
     if row is None or not row.incarnation:
         return False
-    expected = tuple(
-        replace(each, incarnation=row.incarnation) if each.node == node else each for each in before.members
-    )
-    return (expected, before.roster) == (after.members, after.roster) and before != after
+    return after == readmission(before, node, row.incarnation) and before != after
 
 
 def readmission(membership: Membership, node: int, incarnation: bytes) -> Membership:

@@ -57,10 +57,6 @@ class Submissions:
             self._counts[content] = self._counts.get(content, 0) + 1
         self._count += len(fresh)
 
-    @property
-    def oldest(self) -> Content | None:
-        return next(iter(self._counts), None)
-
     def settle(self, content: Content) -> bool:
         count = self._counts.get(content)
         if count is None:

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from random import Random
-from typing import Any
 
 from net.consensus.certificate import Verifier
 from net.consensus.effects import (
@@ -76,7 +75,6 @@ class Cluster(Truth):
         critical: Critical = lambda payload, applied: False,
         byzantine: Iterable[int] = (),
         adversary: Adversary | None = None,
-        replica_class: type[Replica] = Replica,
         keep_unsynced: bool = False,
         clocks_drift: bool = False,
         twins: Iterable[int] = (),
@@ -100,10 +98,8 @@ class Cluster(Truth):
         self.message_counts: dict[str, int] = {}
         self._validate = validate
         self._adversary = adversary
-        self._replica_class = replica_class
         self._keep_unsynced = keep_unsynced
         self._roster = roster_of(n if first is None else first)
-        self._joining = frozenset(range(len(self._roster), n))
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._sequence = 0
         self._cut: set[tuple[int, int]] = set()
@@ -162,20 +158,18 @@ class Cluster(Truth):
             incarnation = self.random.randbytes(16) if node.disk.used else b""
             node.disk.records.append(encode_record(IncarnationRecord(incarnation)))
         node.disk.used = True
-        joining: dict[str, Any] = {"joining": True} if node_id in self._joining else {}
-        node.replica = self._replica_class.recover(
-            node.disk.read_back(),
+        node.replica = Replica(
             node_id,
             self._roster,
             signer(node_id),
             Random(self.random.getrandbits(64)),
+            records=node.disk.read_back(),
             mode=self.mode,
             leader_hint=0,
             settings=self.settings,
             validate=self._validate,
             critical=lambda payload: self._critical(payload, len(node.decided)),
             authorities=AUTHORITIES,
-            **joining,
         )
         node.decided = []
         node.denied = set()

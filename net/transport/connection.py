@@ -9,7 +9,6 @@ handles common packets itself, and `net/transport/fast_path.py` chooses between 
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -56,25 +55,8 @@ class LinkConnection(QuicConnection):
     packets_built_short = 0
     """Number of packets built without aioquic's general code; always 0 except in `SteadyConnection`."""
 
-    def __init__(
-        self,
-        *,
-        configuration: QuicConfiguration,
-        ack_delay_s: float = 0.001,
-        original_destination_connection_id: bytes | None = None,
-        retry_source_connection_id: bytes | None = None,
-        session_ticket_fetcher: tls.SessionTicketFetcher | None = None,
-        session_ticket_handler: tls.SessionTicketHandler | None = None,
-        token_handler: Callable[[bytes], None] | None = None,
-    ) -> None:
-        super().__init__(
-            configuration=configuration,
-            original_destination_connection_id=original_destination_connection_id,
-            retry_source_connection_id=retry_source_connection_id,
-            session_ticket_fetcher=session_ticket_fetcher,
-            session_ticket_handler=session_ticket_handler,
-            token_handler=token_handler,
-        )
+    def __init__(self, *, ack_delay_s: float = 0.001, **aioquic_arguments: Any) -> None:
+        super().__init__(**aioquic_arguments)
         # With aioquic's default of 1 ms, nearly every acknowledgement needs a packet of its own.
         self._ack_delay = ack_delay_s
         self._exporter: Exporter | None = None

@@ -11,6 +11,7 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass, field
 from enum import Enum, IntEnum
 from typing import Final, Protocol
 
@@ -136,113 +137,71 @@ class LinkHost(Protocol):
     def deliver_early(self, link: Link, peer: int, body: bytes) -> bool: ...
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Link:
     """One QUIC connection to a peer. `peer` is its id; on the accepting side it is None until the proof is checked."""
 
-    __slots__ = (
-        "_framers",
-        "_hello_heard",
-        "_host",
-        "_late_acks",
-        "_message_heard_at",
-        "_multiplexed",
-        "_newest_packet",
-        "_permits_late_acks",
-        "_streams",
-        "_was_lossless_at_ping",
-        "_written_at",
-        "address",
-        "bytes_received",
-        "bytes_sent",
-        "datagrams_received",
-        "datagrams_sent",
-        "dials",
-        "dirty",
-        "excused_silence",
-        "first_message_at",
-        "first_word_at",
-        "http",
-        "is_relaxed",
-        "last_heard_at",
-        "last_ping_at",
-        "last_sent_at",
-        "peer",
-        "queue",
-        "queued_bytes",
-        "quic",
-        "redeemed_from",
-        "resumed",
-        "round_trip_s",
-        "stalled_s",
-        "started_at",
-        "state",
-        "tickets",
-        "timer",
-        "timer_at",
-        "unacknowledged_bytes",
-        "unanswered_ticket",
-    )
+    _host: LinkHost
+    quic: LinkConnection
+    address: Address
+    _: KW_ONLY
+    dials: bool
+    peer: int | None
+    tickets: list[tls.SessionTicket]
+    """Session tickets issued or received on this connection; not trusted until the peer is authenticated."""
+    redeemed_from: Sequence[int] = ()
+    """Accepting side: the owner of the ticket that resumed this connection; empty after a full handshake."""
+    state: LinkState = field(default=LinkState.HANDSHAKE, init=False)
+    resumed: bool = field(default=False, init=False)
+    http: Http3Server | None = field(default=None, init=False)
+    dirty: bool = field(default=False, init=False)
+    timer: asyncio.TimerHandle | None = field(default=None, init=False)
+    timer_at: float = field(default=math.inf, init=False)
+    """When the connection's deadlines are next checked. `timer` is None while that is after the next sweep."""
+    started_at: float = field(init=False)
+    stalled_s: float = field(default=0.0, init=False)
+    """How long this process has stalled since then, which extends the time limit of the handshake."""
+    first_word_at: float = field(default=0.0, init=False)
+    first_message_at: float = field(default=0.0, init=False)
+    unanswered_ticket: tls.SessionTicket | None = field(default=None, init=False)
+    """Dialling side: the session ticket that this attempt presents."""
+    is_relaxed: bool = field(default=False, init=False)
+    """Whether this side sends no regular heartbeats at present (`net.transport.resting`)."""
+    excused_silence: tuple[float, float] = field(init=False)
+    """The start and the end of the peer's silence that was not counted when this side last stopped resting."""
+    last_heard_at: float = field(init=False)
+    last_sent_at: float = field(init=False)
+    last_ping_at: float = field(default=0.0, init=False)
+    round_trip_s: float = field(default=0.0, init=False)
+    queue: deque[tuple[StreamKind, int, bytes]] = field(default_factory=deque, init=False)
+    queued_bytes: int = field(default=0, init=False)
+    unacknowledged_bytes: int = field(default=0, init=False)
+    datagrams_sent: int = field(default=0, init=False)
+    datagrams_received: int = field(default=0, init=False)
+    bytes_sent: int = field(default=0, init=False)
+    bytes_received: int = field(default=0, init=False)
+    _hello_heard: bool = field(default=False, init=False)
+    _late_acks: LateAcks | None = field(default=None, init=False)
+    _permits_late_acks: bool = field(default=False, init=False)
+    _was_lossless_at_ping: bool = field(default=False, init=False)
+    _message_heard_at: float = field(default=0.0, init=False)
+    _newest_packet: int = field(default=-1, init=False)
+    _framers: dict[int, Framer] = field(default_factory=dict, init=False)
+    _streams: dict[int, int] = field(default_factory=dict, init=False)
+    """Ids of the streams opened for multiplexing, keyed by `StreamKind` or, for rounds, by a higher number."""
+    _written_at: dict[int, float] = field(default_factory=dict, init=False)
+    """For each of `_streams`, by id, the value of `last_sent_at` when it was last written."""
+    _multiplexed: dict[StreamKind, bool] = field(default_factory=dict, init=False)
+    """For each message kind that must stay in order, whether it last used its own stream or the control stream."""
 
-    def __init__(
-        self,
-        host: LinkHost,
-        quic: LinkConnection,
-        address: Address,
-        *,
-        dials: bool,
-        peer: int | None,
-        tickets: list[tls.SessionTicket],
-        redeemed_from: Sequence[int] = (),
-    ) -> None:
-        now = host.clock()
-        self._host = host
-        self.quic = quic
-        self.address = address
-        self.dials = dials
-        self.peer = peer
-        self.state = LinkState.HANDSHAKE
-        self.resumed = False
-        self.http: Http3Server | None = None
-        self.tickets = tickets
-        """Session tickets issued or received on this connection; not trusted until the peer is authenticated."""
-        self.redeemed_from = redeemed_from
-        """Accepting side: the owner of the ticket that resumed this connection; empty after a full handshake."""
-        self.dirty = False
-        self.timer: asyncio.TimerHandle | None = None
-        self.timer_at = math.inf
-        """When the connection's deadlines are next checked. `timer` is None while that is after the next sweep."""
+    def __post_init__(self) -> None:
+        now = self._host.clock()
         self.started_at = now
-        self.stalled_s = 0.0
-        """How long this process has stalled since then, which extends the time limit of the handshake."""
-        self.first_word_at = 0.0
-        self.first_message_at = 0.0
-        self.unanswered_ticket: tls.SessionTicket | None = None
-        """Dialling side: the session ticket that this attempt presents."""
-        self.is_relaxed = False
-        """Whether this side sends no regular heartbeats at present (`net.transport.resting`)."""
-        self.excused_silence = (now, now)
-        """The start and the end of the peer's silence that was not counted when this side last stopped resting."""
         self.last_heard_at = now
         self.last_sent_at = now
-        self.last_ping_at = 0.0
-        self.round_trip_s = 0.0
-        self.queue: deque[tuple[StreamKind, int, bytes]] = deque()
-        self.queued_bytes = 0
-        self.unacknowledged_bytes = 0
-        self.datagrams_sent = self.datagrams_received = self.bytes_sent = self.bytes_received = 0
-        self._hello_heard = False
-        self._late_acks = quic if isinstance(quic, LateAcks) and is_loopback(address) else None
-        self._permits_late_acks = False
-        self._was_lossless_at_ping = False
-        self._message_heard_at = 0.0
-        self._newest_packet = -1
-        self._framers: dict[int, Framer] = {}
-        self._streams: dict[int, int] = {}
-        """Ids of the streams opened for multiplexing, keyed by `StreamKind` or, for rounds, by a higher number."""
-        self._written_at: dict[int, float] = {}
-        """For each of `_streams`, by id, the value of `last_sent_at` when it was last written."""
-        self._multiplexed: dict[StreamKind, bool] = {}
-        """For each message kind that must stay in order, whether it last used its own stream or the control stream."""
+        self.excused_silence = (now, now)
+        if isinstance(self.quic, LateAcks) and is_loopback(self.address):
+            self._late_acks = self.quic
 
     # Events of the connection
 

@@ -57,14 +57,6 @@ def cluster_of(n: int, voters: tuple[int, ...], mode: Mode = Mode.RAFT) -> Clust
     return cluster
 
 
-class Joiner(Replica):
-    """Who is not among the session's first members begins by joining them."""
-
-    @classmethod
-    def recover(cls, records: Any, node: int, roster: Any, *rest: Any, **settings: Any) -> Any:
-        return super().recover(records, node, roster, *rest, joining=node not in roster, **settings)
-
-
 class Session(Cluster):
     """Every node knows the members of the session's beginning, whoever votes by the time it starts."""
 
@@ -76,7 +68,7 @@ class Session(Cluster):
 @pytest.mark.slow
 @pytest.mark.parametrize("leader", [0, 4])
 def test_a_node_joins_whoever_leads(leader: int) -> None:
-    cluster = Session(6, 3, Mode.RAFT, Faults(), ConsensusSettings(), replica_class=Joiner)
+    cluster = Session(6, 3, Mode.RAFT, Faults(), ConsensusSettings())
     cluster.run(2)
     change(cluster, 0, (0, 1, 2, 3), (4,))
     cluster.run(cluster.now + 3)
@@ -98,7 +90,7 @@ def test_a_node_joins_whoever_leads(leader: int) -> None:
 def test_every_machine_of_a_session_is_replaced(mode: Mode, interval: int) -> None:
     """With checkpoints a newcomer gets one that only nodes signed which it does not know, from logs cut behind it."""
     settings = ConsensusSettings(checkpoint_interval_entries=interval, retained_entries=interval or 65_536)
-    cluster = Session(10, 3, mode, Faults(), settings, replica_class=Joiner)
+    cluster = Session(10, 3, mode, Faults(), settings)
     cluster.run(2)
     voters: tuple[int, ...] = (0, 1, 2, 3)
     for new in range(4, 10):
@@ -234,7 +226,7 @@ class Voter:
         self.log = DurableLog(folder / "log")
         claim_incarnation(self.log, folder / "marker")
         self.wire = Wire()
-        replica = Replica.recover(self.log.read_all(), 2, roster_of(3), signer(2), Random(1), leader_hint=0)
+        replica = Replica(2, roster_of(3), signer(2), Random(1), records=self.log.read_all(), leader_hint=0)
         self.shell: Any = ReplicaShell(replica, self.log, self.wire, Observer(), lambda: now_s)
         self.shell.start()
 

@@ -1,6 +1,6 @@
 """Random clusters, each from one seed: safety after every event, progress after the faults stop.
 
-A failing seed prints the end of its trace; `run_scenario(seed, ...)` replays it exactly.
+A failing seed prints the end of its trace; `Scenario(seed, kind).run()` replays it exactly.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import pytest
 from net.messages import Mode
 from net.simulation.cluster import Cluster
 from net.simulation.invariants import InvariantBroken
-from net.simulation.scenario import Kind, Scenario, Step, run_scenario, with_route_changes
+from net.simulation.scenario import Kind, Scenario, Step, with_route_changes
 from tests.support.simulation.mutations import PLANTED
 
 KINDS: dict[str, tuple[Kind, int, int]] = {
@@ -64,9 +64,9 @@ QUICK_BUGS = (
 def run_seeds(kind: Kind, first: int, count: int) -> None:
     for seed in range(first, first + count):
         try:
-            run_scenario(seed, kind)
+            Scenario(seed, kind).run()
         except Exception as error:
-            error.add_note(f"replay with run_scenario({seed}, {kind})")
+            error.add_note(f"replay with Scenario({seed}, {kind}).run()")
             raise
 
 
@@ -130,7 +130,7 @@ def first_seed_that_finds(bug: str, limit: int, patch: pytest.MonkeyPatch) -> in
     plant(patch)
     for seed in range(limit):
         try:
-            run_scenario(seed, kind)
+            Scenario(seed, kind).run()
         except Exception as error:
             # Being slow is not what these bugs are guilty of.
             if not (isinstance(error, InvariantBroken) and "no progress" in str(error)):
@@ -165,7 +165,7 @@ def test_every_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -
 
 def test_one_seed_is_one_history() -> None:
     def history() -> tuple[int, int, list[str]]:
-        cluster: Cluster = run_scenario(7, Kind(4, Mode.BFT, switching=True))
+        cluster: Cluster = Scenario(7, Kind(4, Mode.BFT, switching=True)).run()
         return cluster.events, cluster.messages, cluster.trace
 
     assert history() == history()

@@ -84,17 +84,16 @@ class RecoveredLog:
         identity = Identity.generate(node)
         with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:
             self._records = log.read_all()
-        replica = Replica.recover(
-            self._records,
+        replica = Replica(
             node,
             state.membership.voter_keys,
             identity.sign,
             random.Random(0),
+            records=self._records,
             mode=MODE_OF[parse_toggles(settings.toggles).consensus],
             leader_hint=0,
             settings=ConsensusSettings(first_rules=settings.rules, began_with_fast_path=settings.fast_path),
             critical=state.payload_is_critical,
-            joining=node not in state.membership.voter_keys,
             authorities={entry.id: entry.public_key for entry in roster.of_role("operator")},
         )
         self._effects = replica.start(0.0)

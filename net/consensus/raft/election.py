@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from random import Random
 
 from net.consensus.effects import LeaderChanged, Sync
@@ -13,31 +14,24 @@ from net.consensus.settings import ConsensusSettings
 from net.messages import RequestVote, RequestVoteReply, TimeoutNow
 
 
+@dataclass
 class RaftElection:
     """Runs leader elections. A non-voting node neither requests nor grants votes."""
 
-    def __init__(
-        self,
-        state: RaftState,
-        reads: RaftReads,
-        random: Random,
-        settings: ConsensusSettings,
-        out: Outbox,
-        lead: Callable[[float], None],
-    ) -> None:
-        """`lead(now)` is called when this node is elected. Pending `reads` are failed when the leader changes."""
-        self._state = state
-        self._reads = reads
-        self._random = random
-        self._settings = settings
-        self._out = out
-        self._lead = lead
-        self._votes: set[int] = set()
-        self._leader_heard_at = float("-inf")
-        self.elections = 0
-        """Number of elections in which this node was a candidate."""
-        self.due_at = 0.0
-        """When this node starts the next election, unless a leader contacts it first."""
+    _state: RaftState
+    _reads: RaftReads
+    """The pending reads, which are failed when the leader changes."""
+    _random: Random
+    _settings: ConsensusSettings
+    _out: Outbox
+    _lead: Callable[[float], None]
+    """Called with the time when this node is elected."""
+    _votes: set[int] = field(default_factory=set, init=False)
+    _leader_heard_at: float = field(default=float("-inf"), init=False)
+    elections: int = field(default=0, init=False)
+    """Number of elections in which this node was a candidate."""
+    due_at: float = field(default=0.0, init=False)
+    """When this node starts the next election, unless a leader contacts it first."""
 
     def start(self, now: float) -> None:
         state = self._state

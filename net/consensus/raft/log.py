@@ -22,10 +22,10 @@ class RaftLog:
 
     __slots__ = ("_digests", "_entries", "base_digest", "base_index", "base_term")
 
-    def __init__(self, base_index: int, base_digest: bytes, base_term: int = 0) -> None:
+    def __init__(self, base_index: int, base_digest: bytes) -> None:
         self.base_index = base_index
         self.base_digest = base_digest
-        self.base_term = base_term
+        self.base_term = 0
         self._entries: list[Entry] = []
         self._digests: list[bytes] = []
 

@@ -41,9 +41,10 @@ class RaftState:
         self._settings = settings
         self._out = out
 
-    # -- recovery --------------------------------------------------------------------------------------------------
+    # -- recovery, before the core's `start` ------------------------------------------------------------------------
 
     def restore_snapshot(self, index: int, term: int, digest: bytes) -> None:
+        """Restart the log from a checkpoint of this epoch. See `RaftCore.install_snapshot`."""
         if index > self.commit_index:
             self.log.restart(index, term, digest)
             self.commit_index = self._hinted_commit = index

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from net.consensus.effects import Effect, Evidence, RewriteLog, Send
 from net.consensus.replica.checkpoint import STATE_BYTES_MAX, Checkpoint, CheckpointVotes, sign_checkpoint
@@ -16,22 +16,16 @@ COVERED_KEPT_S = 30.0
 ENTRIES_KEPT_MIN = 128
 
 
+@dataclass
 class Checkpointing:
-    def __init__(
-        self,
-        log: ReplicaLog,
-        laggards: Laggards,
-        sign: Callable[[bytes], bytes],
-        out: list[Effect],
-    ) -> None:
-        self._log = log
-        self._laggards = laggards
-        self._sign = sign
-        self._out = out
-        self._taken: dict[int, Checkpoint] = {}
-        self._votes = CheckpointVotes()
-        self._stable_since: float | None = None
-        """When the log was last cut; None until `drop_covered_entries` has noted that."""
+    _log: ReplicaLog
+    _laggards: Laggards
+    _sign: Callable[[bytes], bytes]
+    _out: list[Effect]
+    _taken: dict[int, Checkpoint] = field(default_factory=dict, init=False)
+    _votes: CheckpointVotes = field(default_factory=CheckpointVotes, init=False)
+    _stable_since: float | None = field(default=None, init=False)
+    """When the log was last cut; None until `drop_covered_entries` has noted that."""
 
     def on_taken(self, index: int, state: bytes) -> None:
         """Store the application's serialised `state` in the checkpoint at `index`, and broadcast a vote for it."""
@@ -98,4 +92,4 @@ class Checkpointing:
         log = self._log
         log.history.trim(last_index)
         if log.raft is not None and last_index > log.running_epoch.base_index:
-            log.raft.compact(last_index)
+            log.raft.state.compact(last_index)

@@ -118,34 +118,32 @@ class Replica:
         sign: Callable[[bytes], bytes],
         random: Random,
         *,
+        records: Iterable[bytes] = (),
         mode: Mode = Mode.RAFT,
         leader_hint: int | None = None,
         settings: ConsensusSettings | None = None,
         validate: Validate = accept_everything,
         critical: Callable[[bytes], bool] = nothing_critical,
-        incarnation: bytes = b"",
         authorities: Mapping[int, bytes] | None = None,
-        joining: bool = False,
         matters: Callable[[bytes], bool] = everything_matters,
         may_follow: MayFollow = follows_anything,
     ) -> None:
-        """Create a replica with an empty log. `roster`, `mode` and `leader_hint` must be the same on every node.
+        """Create a replica from its durable log. `roster`, `mode` and `leader_hint` must be the same on every node.
 
-        - `roster` maps node ids to 32-byte Ed25519 public keys; `sign` signs with this node's key.
+        - `roster` maps node ids to 32-byte Ed25519 public keys; `sign` signs with this node's key. A node that is not
+          in the roster learns of its membership from the log.
+        - `records` are those of `DurableLog.read_all`; `start` replays their committed entries.
         - `validate` is called before a Byzantine vote with the content, the epoch's members and the entry's index, if
           known. It must not refuse what an honest leader proposes, but may return None to abstain (`Validate`).
         - `critical` returns whether, in the current state, an AUTO leader needs a witness to order a payload.
-        - `incarnation` identifies this node's disk if it is not the original one.
         - `authorities` holds the keys of the operators, who may change the mode and the membership.
-        - `joining` means that this node is not in the roster and learns of its membership from the log.
         - `matters` returns whether a payload could still change the current state. A Byzantine leader does not lose its
           view for omitting one that cannot.
         - `may_follow` checks an entry against its ancestors before a Byzantine proposal or vote (`MayFollow`).
 
-        Raises `ValueError` if the roster lacks this node (unless `joining`) or has the wrong size for the mode.
+        Raises `ValueError` if the roster is too small for the mode, and `RecordError` if a record cannot be decoded or
+        is inconsistent with the earlier ones.
         """
-        if node not in roster and not joining:
-            raise ValueError(f"node {node} is not in the roster {sorted(roster)}")
         if mode is not Mode.RAFT and byzantine_faults(len(roster)) < 1:
             raise ValueError(f"consensus mode {mode.name} needs at least 4 nodes, the roster has {len(roster)}")
         settings = settings or ConsensusSettings()
@@ -160,7 +158,6 @@ class Replica:
             settings,
             validate,
             critical,
-            incarnation,
             authorities or {},
             matters,
             may_follow=may_follow,
@@ -180,48 +177,8 @@ class Replica:
         self._evidence: list[str] = []
         self._messages_sent = 0
         self._messages_received = 0
-
-    @classmethod
-    def recover(
-        cls,
-        records: Iterable[bytes],
-        node: int,
-        roster: Mapping[int, bytes],
-        sign: Callable[[bytes], bytes],
-        random: Random,
-        *,
-        mode: Mode = Mode.RAFT,
-        leader_hint: int | None = None,
-        settings: ConsensusSettings | None = None,
-        validate: Validate = accept_everything,
-        critical: Callable[[bytes], bool] = nothing_critical,
-        authorities: Mapping[int, bytes] | None = None,
-        joining: bool = False,
-        matters: Callable[[bytes], bool] = everything_matters,
-        may_follow: MayFollow = follows_anything,
-    ) -> Replica:
-        """Return a replica restored from `records` (`DurableLog.read_all`); `start` replays its committed entries.
-
-        Raises `RecordError` if a record cannot be decoded or is inconsistent with the earlier ones.
-        """
-        replica = cls(
-            node,
-            roster,
-            sign,
-            random,
-            mode=mode,
-            leader_hint=leader_hint,
-            settings=settings,
-            validate=validate,
-            critical=critical,
-            authorities=authorities,
-            joining=joining,
-            matters=matters,
-            may_follow=may_follow,
-        )
         for data in records:
-            replica._recovery.restore(decode_record(data))
-        return replica
+            self._recovery.restore(decode_record(data))
 
     # -- queries ---------------------------------------------------------------------------------------------------
 

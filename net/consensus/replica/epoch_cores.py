@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 
 from net.consensus.effects import Commit, Effect, EpochStarted, LeaderChanged, Refused, Send, TakeCheckpoint
 from net.consensus.epoch import Epoch
@@ -36,6 +37,7 @@ class EarlyMessages:
         return due
 
 
+@dataclass
 class EpochCores:
     """Runs the current epoch's Raft and Byzantine state machines ("cores"), and processes all their effects.
 
@@ -43,27 +45,19 @@ class EpochCores:
     notified when an epoch begins.
     """
 
-    def __init__(
-        self,
-        log: ReplicaLog,
-        submissions: Submissions,
-        early: EarlyMessages,
-        settings: ConsensusSettings,
-        out: list[Effect],
-    ) -> None:
-        self._log = log
-        self._submissions = submissions
-        self._early = early
-        self._settings = settings
-        self._out = out
-        self._elections_before = 0
-        self._confined: set[Content] = set()
-        """The submissions that are refused if the epoch ends before their commit."""
-        self.is_pipelined = False
-        self.rounds = 0
-        """Number of proposal rounds that were committed while this node was the leader."""
-        self.witness_at: float | None = None
-        """AUTO mode: when to request the missing Byzantine certificates (witnesses) again."""
+    _log: ReplicaLog
+    _submissions: Submissions
+    _early: EarlyMessages
+    _settings: ConsensusSettings
+    _out: list[Effect]
+    _elections_before: int = field(default=0, init=False)
+    _confined: set[Content] = field(default_factory=set, init=False)
+    """The submissions that are refused if the epoch ends before their commit."""
+    is_pipelined: bool = field(default=False, init=False)
+    rounds: int = field(default=0, init=False)
+    """Number of proposal rounds that were committed while this node was the leader."""
+    witness_at: float | None = field(default=None, init=False)
+    """AUTO mode: when to request the missing Byzantine certificates (witnesses) again."""
 
     @property
     def elections(self) -> int:

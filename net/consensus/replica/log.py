@@ -67,14 +67,13 @@ class ReplicaLog:
         settings: ConsensusSettings,
         validate: Validate,
         critical: Callable[[bytes], bool],
-        incarnation: bytes,
         authorities: Mapping[int, bytes],
         matters: Callable[[bytes], bool],
         *,
         may_follow: MayFollow = follows_anything,
     ) -> None:
         self.node = node
-        self.incarnation = incarnation
+        self.incarnation = b""
         self.history = History(GENESIS_DIGEST, settings.history_entries)
         self._sign = sign
         self._random = random
@@ -174,7 +173,7 @@ class ReplicaLog:
         self.voting = members.entitles(self.node, self.incarnation)
         self.raft = self.bft = self.auto = None
         if epoch.mode is not Mode.BFT:
-            self.raft = RaftCore(self.node, epoch, self._sign, self._random, self._settings, self.voting)
+            self.raft = RaftCore(self.node, epoch, self._random, self._settings, self.voting)
         if epoch.mode is not Mode.RAFT:
             witness = epoch.mode is Mode.AUTO
             core = FastEpochCore if epoch.fast_path and len(members.voters) in FAST_PATH_VOTERS else BftCore
@@ -317,7 +316,7 @@ class ReplicaLog:
     def restart_core(self, checkpoint: Checkpoint) -> None:
         """Make the core that orders the log continue from `checkpoint`. Call this before the core is started."""
         core = self.byzantine if self.raft is None else self.raft
-        core.restore_snapshot(checkpoint.index, checkpoint.last_term, checkpoint.digest)
+        core.state.restore_snapshot(checkpoint.index, checkpoint.last_term, checkpoint.digest)
 
     def live_records(self) -> tuple[bytes, ...]:
         """Return the records of the compacted log: the stable checkpoint, later commits and the cores' state."""
@@ -339,7 +338,7 @@ class ReplicaLog:
             for committed in self.history.between(stable.index + 1, last)
         )
         if self.raft is not None:
-            records.extend(self.raft.live_records(stable.index))
+            records.extend(self.raft.state.live_records(stable.index))
         if self.bft is not None:
-            records.extend(self.bft.live_records())
+            records.extend(self.bft.state.live_records())
         return tuple(records)

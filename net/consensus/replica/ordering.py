@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
 
 from net.consensus.epoch import Upgrade, decode_change, readmission, sign_change
 from net.consensus.payload_batch import contents_of
@@ -22,27 +23,20 @@ NEW_DISK_AFTER_S = 10.0
 trading cycle, so without a limit a faulty voter could keep any cycle from finishing."""
 
 
+@dataclass
 class ReplicaOrdering:
     """Passes this node's submissions, and those that peers forward to it, to the leader for ordering."""
 
-    def __init__(
-        self,
-        log: ReplicaLog,
-        cores: EpochCores,
-        submissions: Submissions,
-        sign: Callable[[bytes], bytes],
-        settings: ConsensusSettings,
-    ) -> None:
-        self._log = log
-        self._cores = cores
-        self._submissions = submissions
-        self._sign = sign
-        self._settings = settings
-        self._asked_readmission_in: int | None = None
-        """The last epoch in which this node, having lost its disk, requested to vote again."""
-        self._noted_epoch = 0
-        self._disks: dict[int, bytes] = {}
-        self._disk_named_at: dict[int, float] = {}
+    _log: ReplicaLog
+    _cores: EpochCores
+    _submissions: Submissions
+    _sign: Callable[[bytes], bytes]
+    _settings: ConsensusSettings
+    _asked_readmission_in: int | None = field(default=None, init=False)
+    """The last epoch in which this node, having lost its disk, requested to vote again."""
+    _noted_epoch: int = field(default=0, init=False)
+    _disks: dict[int, bytes] = field(default_factory=dict, init=False)
+    _disk_named_at: dict[int, float] = field(default_factory=dict, init=False)
 
     def submit(self, contents: list[Content], now: float) -> None:
         """Submit all of `contents`, or none of them and raise `TooManySubmissions`."""

@@ -55,17 +55,17 @@ class Recovery:
                 self._restore_checkpoint(data, certificate)
             case HardState(epoch, term, voted_for):
                 if raft := self._raft_of(epoch):
-                    raft.restore_hard_state(term, voted_for)
+                    raft.state.restore_hard_state(term, voted_for)
             case AppendRecord(epoch, first_index, entries, commit_index):
                 if raft := self._raft_of(epoch):
-                    raft.restore_entries(first_index, entries)
-                    self._decide(raft.restore_commit_index(commit_index))
+                    raft.state.restore_entries(first_index, entries)
+                    self._decide(raft.state.restore_commit_index(commit_index))
             case CommitIndexRecord(epoch, commit_index):
                 if raft := self._raft_of(epoch):
-                    self._decide(raft.restore_commit_index(commit_index))
+                    self._decide(raft.state.restore_commit_index(commit_index))
             case InstallRecord(entry) if record.epoch == log.epoch and log.raft is not None:
-                log.raft.restore_entries(entry.index, (entry,))
-                self._decide(log.raft.restore_commit_index(entry.index))
+                log.raft.state.restore_entries(entry.index, (entry,))
+                self._decide(log.raft.state.restore_commit_index(entry.index))
             case _:
                 if record.epoch > log.epoch or (record.epoch == log.epoch and log.bft is None):
                     raise self._misplaced("Byzantine", record.epoch)

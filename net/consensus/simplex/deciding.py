@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from net.consensus.certificate import CertificateError, Verifier, first_quorum
 from net.consensus.effects import Commit, LeaderChanged
@@ -25,30 +25,21 @@ class SafetyViolation(RuntimeError):
     """Two certificates contradict each other, so more than f nodes are Byzantine. The node must stop."""
 
 
+@dataclass
 class BftDeciding:
     """Processes certificates, built locally or received from peers, and commits the blocks that they decide."""
 
-    def __init__(
-        self,
-        state: BftState,
-        views: BftViews,
-        voting: BftVoting,
-        verifier: Verifier,
-        settings: ConsensusSettings,
-        known: Decided,
-        out: Outbox,
-    ) -> None:
-        """`known` collects the (kind, payload) of every committed entry, so that duplicates can be detected."""
-        self._state = state
-        self._views = views
-        self._voting = voting
-        self._verifier = verifier
-        self._settings = settings
-        self._known = known
-        self._out = out
-        self._unchecked: list[tuple[int, Certificate]] = []
-        self.check_at: float | None = None
-        """When to verify the deferred finalizations; None if there are none."""
+    _state: BftState
+    _views: BftViews
+    _voting: BftVoting
+    _verifier: Verifier
+    _settings: ConsensusSettings
+    _known: Decided
+    """The (kind, payload) of every committed entry, so that duplicates can be detected."""
+    _out: Outbox
+    _unchecked: list[tuple[int, Certificate]] = field(default_factory=list, init=False)
+    check_at: float | None = field(default=None, init=False)
+    """When to verify the deferred finalizations; None if there are none."""
 
     # -- certificates -------------------------------------------------------------------------------------------------
 

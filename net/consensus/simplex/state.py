@@ -9,10 +9,9 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
-from net.consensus.certificate import Verifier, entry_digest
+from net.consensus.certificate import entry_digest
 from net.consensus.epoch import Epoch
 from net.consensus.membership import byzantine_faults, byzantine_quorum
-from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.votes import Block, Nullifications, Slot, Tally
 from net.consensus.submissions import Content
 from net.messages import ENDS_EPOCH, Certificate, Committed, Entry, EntryKind, Mode, Phase, Propose, Vote
@@ -58,8 +57,6 @@ class BftState:
         node: int,
         epoch: Epoch,
         witness: bool,
-        verifier: Verifier,
-        settings: ConsensusSettings,
         validate: Callable[[EntryKind, bytes, int | None], bool | None],
         voting: bool,
         *,
@@ -104,8 +101,6 @@ class BftState:
         """Whether a vote or a proposal is waiting for the application's verdict on its block."""
         self.wanted: dict[Content, None] = {}
         """The contents that must be committed in time, or this node gives up the leader's view."""
-        self._verifier = verifier
-        self._settings = settings
         self._validate = validate
         self._may_follow = may_follow
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 
 from net.consensus.certificate import Verifier, signed_bytes
 from net.consensus.effects import LeaderChanged
@@ -26,38 +27,29 @@ NO_DIGEST = bytes(32)
 VIEWS_AHEAD = 64
 
 
+@dataclass
 class BftViews:
     """Monitors the leader with timeouts, and carries out view changes."""
 
-    def __init__(
-        self,
-        state: BftState,
-        proofs: Proofs,
-        sign: Callable[[bytes], bytes],
-        verifier: Verifier,
-        settings: ConsensusSettings,
-        out: Outbox,
-        go_on: Callable[[float], None],
-    ) -> None:
-        """`go_on(now)` resumes voting and proposing. It is called after a view change or a new NULLIFY vote."""
-        self._state = state
-        self._proofs = proofs
-        self._sign = sign
-        self._verifier = verifier
-        self._settings = settings
-        self._out = out
-        self._go_on = go_on
-        self._barren_views = 0
-        self._leader_heard_at = 0.0
-        self._waiting_since: float | None = None
-        self._oldest: Content | None = None
-        """The oldest pending content, or None if nothing is pending; `_oldest_since` is when this last changed."""
-        self._oldest_since = 0.0
-        self._ignoring_views = 0
-        self._resend_at: float | None = None
-        self._answered_at: dict[int, float] = {}
-        self.entered_at = 0.0
-        """When this node entered the current view, or started in it."""
+    _state: BftState
+    _proofs: Proofs
+    _sign: Callable[[bytes], bytes]
+    _verifier: Verifier
+    _settings: ConsensusSettings
+    _out: Outbox
+    _go_on: Callable[[float], None]
+    """Resumes voting and proposing. It is called with the time after a view change or a new NULLIFY vote."""
+    _barren_views: int = field(default=0, init=False)
+    _leader_heard_at: float = field(default=0.0, init=False)
+    _waiting_since: float | None = field(default=None, init=False)
+    _oldest: Content | None = field(default=None, init=False)
+    """The oldest pending content, or None if nothing is pending; `_oldest_since` is when this last changed."""
+    _oldest_since: float = field(default=0.0, init=False)
+    _ignoring_views: int = field(default=0, init=False)
+    _resend_at: float | None = field(default=None, init=False)
+    _answered_at: dict[int, float] = field(default_factory=dict, init=False)
+    entered_at: float = field(default=0.0, init=False)
+    """When this node entered the current view, or started in it."""
 
     def start(self, now: float) -> None:
         self.entered_at = now

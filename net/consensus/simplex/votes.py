@@ -172,19 +172,6 @@ class Contradiction:
         return packed
 
 
-def decode_contradiction(data: bytes) -> Contradiction:
-    """Decode the result of `Contradiction.encode`; raise `EvidenceError` if it is malformed."""
-    try:
-        version, context, first, second = msgpack.unpackb(data, use_list=False)
-        if version != 1 or type(context) is not bytes:
-            raise EvidenceError("the evidence of conflicting votes has an unsupported version or format")
-        return Contradiction(context, _vote(first), _vote(second))
-    except EvidenceError:
-        raise
-    except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise EvidenceError(f"invalid evidence of double voting ({len(data)} bytes): {error}") from error
-
-
 def _contradict(first: Vote, second: Vote) -> bool:
     if first.phase is not second.phase:
         return False
@@ -195,13 +182,3 @@ def _contradict(first: Vote, second: Vote) -> bool:
 
 def _fields(vote: Vote) -> tuple[Any, ...]:
     return (vote.epoch, int(vote.phase), vote.view, vote.height, vote.digest, vote.voter, vote.signature)
-
-
-def _vote(fields: Any) -> Vote:
-    epoch, phase, view, height, digest, voter, signature = fields
-    numbers, texts = (epoch, view, height, voter), (digest, signature)
-    if any(type(each) is not int or each < 0 for each in numbers) or any(type(each) is not bytes for each in texts):
-        raise EvidenceError(
-            "invalid evidence of double voting: a vote has a field that is out of range or of the wrong type"
-        )
-    return Vote(epoch, Phase(phase), view, height, digest, voter, signature)

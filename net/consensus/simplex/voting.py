@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from itertools import islice
 
 from net.consensus.certificate import Verifier, entry_digest, signed_bytes
@@ -29,37 +30,27 @@ from net.storage.records import CertificateRecord, ViewRecord, VoteRecord
 _PIPELINED_PAYLOADS_MAX = 64
 
 
+@dataclass
 class BftVoting:
     """Proposes blocks, casts this node's votes, and builds certificates from the votes of all nodes."""
 
-    def __init__(
-        self,
-        state: BftState,
-        views: BftViews,
-        proofs: Proofs,
-        sign: Callable[[bytes], bytes],
-        verifier: Verifier,
-        settings: ConsensusSettings,
-        out: Outbox,
-        on_certificate: Callable[[Slot, Certificate, float], None],
-    ) -> None:
-        """`on_certificate(slot, certificate, now)` is called for each certificate that this node builds."""
-        self._state = state
-        self._views = views
-        self._proofs = proofs
-        self._sign = sign
-        self._verifier = verifier
-        self._settings = settings
-        self._out = out
-        self._on_certificate = on_certificate
-        self._held_back: list[Certificate] = []
-        self._leads_on_disk = -1
-        self.relay_at: float | None = None
-        """When to broadcast the delayed certificates, unless a proposal has taken them along by then."""
-        self.broadcasts = False
-        """Whether this node sends its votes to all peers although the leader relays the certificates."""
-        self.is_pipelined = False
-        self._blocks_in_flight_max = 0
+    _state: BftState
+    _views: BftViews
+    _proofs: Proofs
+    _sign: Callable[[bytes], bytes]
+    _verifier: Verifier
+    _settings: ConsensusSettings
+    _out: Outbox
+    _on_certificate: Callable[[Slot, Certificate, float], None]
+    """Called with the slot, the certificate and the time for each certificate that this node builds."""
+    _held_back: list[Certificate] = field(default_factory=list, init=False)
+    _leads_on_disk: int = field(default=-1, init=False)
+    relay_at: float | None = field(default=None, init=False)
+    """When to broadcast the delayed certificates, unless a proposal has taken them along by then."""
+    broadcasts: bool = field(default=False, init=False)
+    """Whether this node sends its votes to all peers although the leader relays the certificates."""
+    is_pipelined: bool = field(default=False, init=False)
+    _blocks_in_flight_max: int = field(default=0, init=False)
 
     def take_blocks_in_flight(self) -> int:
         """Return the largest number of uncommitted blocks at any of this node's votes since the last call."""

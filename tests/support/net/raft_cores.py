@@ -18,7 +18,7 @@ from net.messages import (
     Mode,
     RequestVoteReply,
 )
-from net.simulation.keys import roster_of, signer
+from net.simulation.keys import roster_of
 
 SETTINGS = ConsensusSettings(window_entries=8, message_entries=4)
 ROUND = 7
@@ -32,7 +32,7 @@ def membership(voters: int, learners: int = 0) -> Membership:
 
 def core(node: int = 0, n: int = 5, learners: int = 0, voting: bool = True) -> RaftCore:
     epoch = first_epoch(Mode.RAFT, None, membership(n, learners))
-    made = RaftCore(node, epoch, signer(node), Random(1), SETTINGS, voting)
+    made = RaftCore(node, epoch, Random(1), SETTINGS, voting)
     made.start(0.0)
     return made
 

@@ -32,7 +32,7 @@ from net.messages import (
     RequestVoteReply,
     TimeoutNow,
 )
-from net.simulation.keys import roster_of, signer
+from net.simulation.keys import roster_of
 from net.storage.records import AppendRecord, CommitIndexRecord, HardState, decode_record, encode_record
 from tests.support.simulation.script import ScriptedWorld, link_of, name_of, node_of
 
@@ -94,13 +94,13 @@ class RaftWorld(ScriptedWorld):
         self.apply(core, core.read_index(int(request_id), self.now))
 
     def do_compact(self, name: str, index: str) -> None:
-        self.cores[node_of(name)].compact(int(index))
+        self.cores[node_of(name)].state.compact(int(index))
 
     def do_snapshot(self, link: str) -> None:
         sender, to = link_of(link)
         log, core = self.cores[sender].log, self.cores[to]
         self.apply(core, core.install_snapshot(log.base_index, log.base_term, log.base_digest, self.now))
-        self.disks[to] = list(core.live_records())
+        self.disks[to] = list(core.state.live_records())
 
     def shown(self, node: int) -> str:
         core = self.cores[node]
@@ -119,16 +119,16 @@ class RaftWorld(ScriptedWorld):
 
     def boot(self, node: int) -> None:
         epoch = first_epoch(Mode.RAFT, None, self.membership)
-        core = RaftCore(node, epoch, signer(node), Random(node), self.settings, self.membership.entitles(node, b""))
+        core = RaftCore(node, epoch, Random(node), self.settings, self.membership.entitles(node, b""))
         self.synced[node] = len(self.disks[node])
         for record in map(decode_record, self.disks[node]):
             if isinstance(record, HardState):
-                core.restore_hard_state(record.term, record.voted_for)
+                core.state.restore_hard_state(record.term, record.voted_for)
             elif isinstance(record, AppendRecord):
-                core.restore_entries(record.first_index, record.entries)
-                core.restore_commit_index(record.commit_index)
+                core.state.restore_entries(record.first_index, record.entries)
+                core.state.restore_commit_index(record.commit_index)
             elif isinstance(record, CommitIndexRecord):
-                core.restore_commit_index(record.commit_index)
+                core.state.restore_commit_index(record.commit_index)
         self.cores[node] = core
         self.apply(core, core.start(self.now))
 

@@ -139,17 +139,16 @@ class BenchNode:
         self._log = DurableLog(folder / f"node-{node}" / "log", config["durability"])
         claim_incarnation(self._log, folder / "keys" / f"node-{node}.started")
         first = {each.id: each.public_key for each in roster.of_role("node") if each.id < config["nodes"]}
-        self._replica = Replica.recover(
-            self._log.read_all(),
+        self._replica = Replica(
             node,
             first,
             self._sign,
             Random(),
+            records=self._log.read_all(),
             mode=Mode[config["mode"]],
             leader_hint=0,
             settings=ConsensusSettings(**config["settings"]),
             authorities={each.id: each.public_key for each in roster.of_role("operator")},
-            joining=node not in first,
         )
         self._shell: ReplicaShell | None = None
 

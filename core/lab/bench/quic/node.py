@@ -20,7 +20,7 @@ import uvloop
 from core.lab.bench.quic.carriers import CODEC, Carrier, EndpointCarrier
 from core.lab.bench.worker import answer_commands
 from core.session.process.process_care import resident_bytes
-from net.consensus.batch import Batch, Batcher, BatchPolicy
+from net.consensus.batch import Batcher, BatchPolicy
 from net.identity import Identity, Roster
 from net.messages import AppendEntries, AppendEntriesReply, Entry, EntryKind, GossipDelta, GossipDigest, Message
 from net.transport.endpoint import Endpoint
@@ -183,9 +183,9 @@ class QuicBenchNode:
         batcher: Batcher[float] = Batcher(BatchPolicy(policy))
         began, count, made = time.perf_counter(), int(per_s * seconds), 0
 
-        def go(batches: Sequence[Batch[float]]) -> None:
+        def go(batches: Sequence[tuple[float, ...]]) -> None:
             for batch in batches:
-                rounds.start(batch.items)
+                rounds.start(batch)
 
         def idle() -> None:
             if not rounds.in_flight:

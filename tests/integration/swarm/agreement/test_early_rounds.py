@@ -73,7 +73,7 @@ def test_a_gateway_beside_the_leader_saves_a_link_delay(tmp_path: Path, toggles:
         with pytest.MonkeyPatch.context() as patch:
             async with trading(folder, patch, CLOSES, RESIZES, toggles, link=link) as rig:
                 if rig.leader != 0:  # These nodes start at once, so any of them can win Raft's first election.
-                    rig.nodes[rig.leader]._agreement.shell.transfer_leadership(0)
+                    rig.nodes[rig.leader]._agreement.shell.resign(0)
                     await until(lambda: rig.nodes[0]._agreement.leader == 0, what="node 0's leadership")
                 await rig.trade_bars()
                 assert rig.leader == 0

@@ -1,4 +1,4 @@
-"""The batcher: order kept, nothing lost or doubled, each policy as it says, statistics exact."""
+"""The batcher: order kept, nothing lost or doubled, each policy as it says."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from net.consensus.batch import Batch, Batcher, BatchPolicy, Cause
+from net.consensus.batch import Batcher, BatchPolicy
 
 
 def test_off_sends_each_item_by_itself() -> None:
     batcher: Batcher[str] = Batcher(BatchPolicy.OFF)
-    assert batcher.add("a", 0.0) == [Batch(("a",), Cause.SINGLE)]
+    assert batcher.add("a", 0.0) == [("a",)]
     assert batcher.next_deadline() is None
 
 
 def test_a_full_batch_goes_at_once() -> None:
     batcher: Batcher[int] = Batcher(BatchPolicy.TIMER, max_items=3)
     assert batcher.add(1, 0.0) == batcher.add(2, 0.0) == []
-    assert batcher.add(3, 0.0) == [Batch((1, 2, 3), Cause.FULL)]
+    assert batcher.add(3, 0.0) == [(1, 2, 3)]
 
 
 def test_the_timer_counts_from_the_first_item() -> None:
@@ -28,13 +28,13 @@ def test_the_timer_counts_from_the_first_item() -> None:
     assert batcher.next_deadline() == pytest.approx(10.005)
     assert batcher.poll(10.0049) == []
     assert batcher.pipe_idle(10.0049) == []
-    assert batcher.poll(10.0051) == [Batch((1, 2), Cause.TIMER)]
+    assert batcher.poll(10.0051) == [(1, 2)]
 
 
 def test_adaptive_goes_early_only_when_the_pipe_is_idle() -> None:
     batcher: Batcher[int] = Batcher(BatchPolicy.ADAPTIVE)
     assert batcher.add(1, 0.0) == []
-    assert batcher.pipe_idle(0.001) == [Batch((1,), Cause.IDLE)]
+    assert batcher.pipe_idle(0.001) == [(1,)]
     assert batcher.pipe_idle(0.002) == []
 
 
@@ -64,8 +64,7 @@ def test_nothing_is_lost_doubled_or_reordered(
             sent += batcher.poll(now) if action == "poll" else batcher.pipe_idle(now)
         deadline = batcher.next_deadline()
         assert deadline is None or now <= deadline + 1e-9 or action == "add"
-    out = [item for batch in sent for item in batch.items]
-    assert out == list(range(len(out)))
-    assert len(out) + len(batcher) == added
-    assert all(1 <= len(batch.items) <= max_items or policy is BatchPolicy.OFF for batch in sent)
-    assert (batcher.statistics.items, batcher.statistics.batches) == (len(out), len(sent))
+    sent += batcher.poll(now + 1.0)
+    out = [item for batch in sent for item in batch]
+    assert out == list(range(added))
+    assert all(1 <= len(batch) <= max_items or policy is BatchPolicy.OFF for batch in sent)

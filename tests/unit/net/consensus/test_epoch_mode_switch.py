@@ -258,7 +258,7 @@ def test_a_log_of_a_build_that_asked_for_no_signature_is_refused_and_says_why() 
         encode_record(HardState(2, 1, None)),
     ]
     with pytest.raises(RecordError, match=r"no operator signed the SWITCH of entry 1.*start a new session"):
-        Replica.recover(records, 0, roster_of(4), signer(0), Random(0), leader_hint=0, authorities=AUTHORITIES)
+        Replica(0, roster_of(4), signer(0), Random(0), records=records, leader_hint=0, authorities=AUTHORITIES)
 
 
 def commits(effects: list[Effect]) -> list[Commit]:

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from net.consensus.certificate import Verifier, verify_certificate
+from net.consensus.certificate import Verifier, verify_certificate, with_word
 from net.consensus.effects import Commit, Effect, Persist, Send, Sync
 from net.consensus.epoch import first_epoch
 from net.consensus.membership import all_voters
@@ -129,10 +129,10 @@ def test_the_leader_gives_its_word_where_it_is_asked_for() -> None:
     effects = acknowledge(leader, 2, 1)
     (commit,) = [effect for effect in effects if isinstance(effect, Commit)]
     assert commit.entries[0].certificate.signers == ()
-    given = leader.with_word(commit.entries[0])
+    given = with_word(commit.entries[0], leader.node, signer(0))
     verify_certificate(given.certificate, given.entry, Verifier(roster_of(5)))
     assert given.certificate.signers == (0,)
-    assert leader.with_word(given) is given
+    assert with_word(given, leader.node, signer(0)) is given
 
 
 def test_a_conflicting_tail_is_cut_and_a_committed_one_never() -> None:
@@ -248,14 +248,14 @@ def test_a_message_under_anothers_name_is_ignored() -> None:
 
 
 def test_a_hint_saves_the_election_timeout() -> None:
-    hinted = RaftCore(2, first_epoch(Mode.RAFT, 2, all_voters(roster_of(5))), signer(2), Random(1), SETTINGS)
+    hinted = RaftCore(2, first_epoch(Mode.RAFT, 2, all_voters(roster_of(5))), Random(1), SETTINGS)
     requests = sent(hinted.start(0.0))
     assert {message.pre_vote for message in requests if isinstance(message, RequestVote)} == {False}
     assert hinted.role == "candidate"
 
 
 def test_a_single_node_decides_alone_after_its_sync() -> None:
-    alone = RaftCore(0, first_epoch(Mode.RAFT, None, all_voters(roster_of(1))), signer(0), Random(1), SETTINGS)
+    alone = RaftCore(0, first_epoch(Mode.RAFT, None, all_voters(roster_of(1))), Random(1), SETTINGS)
     alone.start(0.0)
     effects = alone.propose([b"a"], 0.0)
     assert committed(effects) == [2]

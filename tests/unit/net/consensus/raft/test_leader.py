@@ -20,7 +20,6 @@ from net.messages import (
     RequestVoteReply,
     TimeoutNow,
 )
-from net.simulation.keys import signer
 from tests.support.net.raft_cores import (
     SETTINGS,
     acknowledge,
@@ -280,8 +279,8 @@ def test_a_transfer_voids_the_lease_for_the_rest_of_the_term() -> None:
 
 
 def test_a_restarted_voter_votes_for_nobody_until_a_lease_it_may_have_given_is_over() -> None:
-    voter = RaftCore(0, first_epoch(Mode.RAFT, None, membership(5)), signer(0), Random(1), SETTINGS)
-    voter.restore_hard_state(3, None)
+    voter = RaftCore(0, first_epoch(Mode.RAFT, None, membership(5)), Random(1), SETTINGS)
+    voter.state.restore_hard_state(3, None)
     voter.start(10.0)
     for pre_vote in (True, False):
         soon = voter.step(1, RequestVote(1, 4, 1, 9, 3, pre_vote), 10.0 + SETTINGS.election_timeout_min_s - 0.01)

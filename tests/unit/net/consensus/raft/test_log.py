@@ -79,16 +79,16 @@ def follower_with(n: int, commit: int) -> RaftCore:
 def test_only_what_is_committed_is_compacted() -> None:
     follower = follower_with(4, 2)
     with pytest.raises(ValueError, match="3 is not committed"):
-        follower.compact(3)
-    follower.compact(2)
+        follower.state.compact(3)
+    follower.state.compact(2)
     assert follower.log.base_index == 2
-    follower.compact(1)
+    follower.state.compact(1)
     assert follower.log.base_index == 2, "no effect below the base"
 
 
 def test_a_compacted_follower_answers_as_before() -> None:
     follower = follower_with(4, 3)
-    follower.compact(3)
+    follower.state.compact(3)
     below = follower.step(4, append(1, 4, (1, 1), (entry(2, 1), entry(3, 1), entry(4, 1), entry(5, 1)), 5), 0.2)
     assert sent(below) == [AppendEntriesReply(1, 1, 0, True, 5, 0, 7)]
     assert committed(below) == [4, 5]
@@ -96,20 +96,20 @@ def test_a_compacted_follower_answers_as_before() -> None:
 
 def test_live_records_make_the_same_core_again() -> None:
     follower = follower_with(10, 6)
-    follower.compact(5)
-    records = [decode_record(record) for record in follower.live_records()]
+    follower.state.compact(5)
+    records = [decode_record(record) for record in follower.state.live_records()]
     again = core()
-    again.restore_snapshot(5, 1, follower.log.base_digest)
+    again.state.restore_snapshot(5, 1, follower.log.base_digest)
     recovered = []
     for record in records:
         match record:
             case HardState():
-                again.restore_hard_state(record.term, record.voted_for)
+                again.state.restore_hard_state(record.term, record.voted_for)
             case AppendRecord():
                 assert len(record.entries) <= SETTINGS.message_entries
-                again.restore_entries(record.first_index, record.entries)
+                again.state.restore_entries(record.first_index, record.entries)
             case CommitIndexRecord():
-                recovered += again.restore_commit_index(record.commit_index)
+                recovered += again.state.restore_commit_index(record.commit_index)
     assert [each.entry.index for each in recovered] == [6]
     for name in ("term", "voted_for", "commit_index"):
         assert getattr(again.state, name) == getattr(follower.state, name)
@@ -124,7 +124,7 @@ def leader_compacted_to_4() -> RaftCore:
     for peer in (1, 2, 3):
         acknowledge(leader, peer, 6)
     assert leader.commit_index == 6
-    leader.compact(4)
+    leader.state.compact(4)
     return leader
 
 

@@ -40,6 +40,7 @@ from net.storage.records import (
     AppendRecord,
     CommitIndexRecord,
     HardState,
+    IncarnationRecord,
     Record,
     RecordError,
     VoteRecord,
@@ -51,12 +52,12 @@ from net.timers import REST_BEAT_S, REST_TICK_S
 
 
 def replica(node: int = 0, n: int = 4, mode: Mode = Mode.RAFT, records: list[bytes] | None = None) -> Replica:
-    return Replica.recover(
-        records or [],
+    return Replica(
         node,
         roster_of(n),
         signer(node),
         Random(node),
+        records=records or [],
         mode=mode,
         leader_hint=0,
         authorities=AUTHORITIES,
@@ -79,8 +80,6 @@ def sent(effects: list[Effect], kind: type) -> list[Send]:
 
 
 def test_bad_construction_is_refused() -> None:
-    with pytest.raises(ValueError, match="not in the roster"):
-        Replica(9, roster_of(4), signer(0), Random(0))
     with pytest.raises(ValueError, match="at least 4 nodes"):
         Replica(0, roster_of(3), signer(0), Random(0), mode=Mode.BFT)
 
@@ -90,8 +89,8 @@ def test_a_restart_replays_what_was_decided(mode: Mode) -> None:
     cluster = run_cluster(mode, [b"critical one", b"two"])
     node = cluster.nodes[1]
     again = replica(1, mode=mode, records=node.disk.records)
-    again_critical = Replica.recover(
-        node.disk.records, 1, roster_of(4), signer(1), Random(1), mode=mode, leader_hint=0, critical=is_critical
+    again_critical = Replica(
+        1, roster_of(4), signer(1), Random(1), records=node.disk.records, mode=mode, leader_hint=0, critical=is_critical
     )
     assert again.commit_index == again_critical.commit_index == len(node.decided)
     commits = [effect for effect in again_critical.start(0.0) if isinstance(effect, Commit)]
@@ -108,12 +107,12 @@ def test_a_restart_replays_switches() -> None:
         cluster.propose(0, [f"critical in {mode.name}".encode()])
         cluster.run(cluster.now + 0.5)
     node = cluster.nodes[2]
-    again = Replica.recover(
-        node.disk.records,
+    again = Replica(
         2,
         roster_of(4),
         signer(2),
         Random(2),
+        records=node.disk.records,
         leader_hint=0,
         critical=is_critical,
         authorities=AUTHORITIES,
@@ -424,7 +423,8 @@ def test_submissions_are_bounded_all_or_none() -> None:
 
 def test_a_full_queue_puts_off_the_readmission_of_a_lost_disk_and_breaks_nobody() -> None:
     settings = ConsensusSettings(pending_limit=1)
-    node = Replica(1, roster_of(4), signer(1), Random(1), settings=settings, incarnation=b"i" * 16)
+    records = [encode_record(IncarnationRecord(b"i" * 16))]
+    node = Replica(1, roster_of(4), signer(1), Random(1), records=records, settings=settings)
     node.start(0.0)
     node.propose([b"one"], 0.0)
     known = node.step(0, AppendEntries(1, 1, 0, 0, 0, 1, 0, (Entry(1, 1, EntryKind.NOOP, b""),)), 0.1)

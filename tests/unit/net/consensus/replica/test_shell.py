@@ -48,7 +48,7 @@ class FakeCore:
             raise self.error
         return []
 
-    start = tick = propose = switch_mode = transfer_leadership = read_index = change_membership = answer
+    start = tick = propose = switch_mode = resign = change_membership = answer
 
     def checkpoint_taken(self, index: int, state: bytes, now: float) -> list[Effect]:
         return []
@@ -152,7 +152,6 @@ def test_nothing_follows_what_could_not_be_carried_out(broken: str, done: list[s
         shell.deliver(1, GOOD)
         shell.propose([b"x"])
         shell.switch_mode(ORDER)
-        assert await shell.read_index() is None
         await asyncio.sleep(0.01)
         assert core.asked == asked
         assert owner.done == done
@@ -177,16 +176,12 @@ def test_a_cut_that_finds_no_room_may_wait_and_a_log_from_a_checkpoint_may_not(m
     in_a_loop(body, Cutting(), Owner())
 
 
-def test_a_timer_that_breaks_the_core_stops_the_shell_and_who_waits_for_a_read_hears_of_it() -> None:
+def test_a_timer_that_breaks_the_core_stops_the_shell() -> None:
     async def body(core: FakeCore, owner: Owner, shell: ReplicaShell) -> None:
-        read = asyncio.ensure_future(shell.read_index())
-        await asyncio.sleep(0)
         core.error, core.deadline = KeyError("slot"), 0.0
         shell.deliver(1, GOOD)
         await until(lambda: owner.failures)
         assert [type(error) for error in owner.failures] == [KeyError]
-        with pytest.raises(asyncio.CancelledError):
-            await read
 
     in_a_loop(body, FakeCore(), Owner())
 
@@ -231,7 +226,7 @@ def test_what_came_while_the_process_could_not_run_is_read_before_the_clock() ->
     [
         (lambda shell: shell.propose([b"x"]), TooManySubmissions("full")),
         (lambda shell: shell.switch_mode(ORDER), SwitchError("not signed")),
-        (lambda shell: shell.transfer_leadership(1), RuntimeError("does not lead")),
+        (lambda shell: shell.resign(1), RuntimeError("does not lead")),
         (lambda shell: shell.change_membership(b""), MembershipError("not signed")),
     ],
 )

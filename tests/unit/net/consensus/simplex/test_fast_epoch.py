@@ -148,7 +148,7 @@ def test_a_lock_outlasts_the_compaction_of_the_log() -> None:
     cluster = stopped({node: ORDER.voted_by(node) for node in (1, 2, 3)})
     for node in cluster.nodes[1:]:
         cluster.boot(node.id)
-        records = node.replica.log.byzantine.live_records()
+        records = node.replica.log.byzantine.state.live_records()
         cluster.crash(node.id)
         node.disk.rewrite((encode_record(IncarnationRecord(b"")), *records))
     upgrade(cluster)

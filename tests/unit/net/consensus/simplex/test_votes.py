@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
+import msgpack
 import pytest
 
 from net.consensus.certificate import GENESIS_DIGEST, Verifier, signed_bytes
@@ -13,7 +13,7 @@ from net.consensus.epoch import first_epoch
 from net.consensus.membership import all_voters
 from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.core import BftCore
-from net.consensus.simplex.votes import Contradiction, EvidenceError, decode_contradiction
+from net.consensus.simplex.votes import Contradiction, EvidenceError
 from net.messages import EvidenceNotice, Mode, Phase, Vote
 from net.simulation.keys import roster_of, signer
 
@@ -25,6 +25,12 @@ CULPRIT = 2
 def vote(phase: Phase, height: int, digest: bytes, view: int = 4, voter: int = CULPRIT) -> Vote:
     said = signed_bytes(EPOCH.context, phase, view, height, digest)
     return Vote(1, phase, view, height, digest, voter, signer(voter)(said))
+
+
+def decode_contradiction(data: bytes) -> Contradiction:
+    version, context, *votes = msgpack.unpackb(data)
+    assert version == 1
+    return Contradiction(context, *(Vote(epoch, Phase(phase), *rest) for epoch, phase, *rest in votes))
 
 
 FIRST = vote(Phase.NOTARIZE, 1, b"a" * 32)
@@ -71,18 +77,6 @@ def test_what_proves_nothing(first: Vote, second: Vote) -> None:
 def test_evidence_of_another_epoch_proves_nothing_in_this_one() -> None:
     with pytest.raises(EvidenceError, match="not signed"):
         Contradiction(GENESIS_DIGEST, FIRST, SECOND).check(VERIFIER)
-
-
-@pytest.mark.parametrize("data", [b"", b"\x94\x01\x02\x03\x04", Contradiction(b"", FIRST, SECOND).encode()[:-1]])
-def test_other_bytes_are_refused(data: bytes) -> None:
-    with pytest.raises(EvidenceError):
-        decode_contradiction(data)
-
-
-@pytest.mark.parametrize("signature", [7, None, "s" * 64])
-def test_a_signature_of_the_wrong_type_is_refused(signature: Any) -> None:
-    with pytest.raises(EvidenceError, match="wrong type"):
-        decode_contradiction(Contradiction(EPOCH.context, FIRST, replace(SECOND, signature=signature)).encode())
 
 
 def core(node: int) -> BftCore:
