@@ -1,4 +1,4 @@
-"""What a node gossips to its peers outside the log: liveness, progress, holdings and the state of its memory.
+"""What a node gossips to its peers outside the log: liveness, progress and the state of its memory.
 
 Nothing here affects decisions. Periodic hashes of the replicated state let each node detect a peer that applied the
 same entries but reached a different state. That must never happen, and is reported prominently.
@@ -23,7 +23,6 @@ from core.model.node_status import PeerNews
 from core.model.records import Severity
 from core.model.rules import NEWEST_RULES
 from core.model.state.hashing import HASH_EVERY_ENTRIES
-from core.model.state.limits import worst_exposure
 from core.node.context import NodeContext
 from core.node.faults import Wire
 from core.strategy.trader import Trader
@@ -40,7 +39,7 @@ RESTING_ROUNDS: Final = 2
 RESTING_LIVE_S: Final = 5.0
 """Replaces `LIVE_S` on long bars, so that a resting peer counts as alive between its exchanges."""
 SUMMARY_ROUNDS: Final = 8
-"""Holdings and memory are published once in this many rounds. They only inform, and each peer verifies every change."""
+"""The memory is published once in this many rounds. It only informs, and each peer verifies every change."""
 _HASH_BYTES: Final = 16
 _MEMORY: Final = struct.Struct("<Q16s")
 
@@ -50,8 +49,6 @@ class Topic(IntEnum):
 
     LIVENESS = 0
     """Step, applied index, state hashes at recent multiples of `HASH_EVERY_ENTRIES`, and newest known log version."""
-    HOLDINGS = 1
-    """Hash of positions and cash, and gross exposure in quanta, at the last multiple of `HASH_EVERY_ENTRIES`."""
     MEMORY = 2
     """Number and digest of the closed trades in the node's trade memory."""
     STRATEGY = 3
@@ -88,7 +85,6 @@ class NodeGossip:
         members = {**context.state.membership.keys, context.node: self._key}
         self._gossip = Gossip(context.node, members, context.identity.sign, Random(), time.time_ns())
         self._hashes: OrderedDict[int, bytes] = OrderedDict()
-        self._holdings = b""
         self.disagreements: dict[int, int] = {}
         """For each diverged peer, the first log index at which its state hash differed."""
 
@@ -104,9 +100,6 @@ class NodeGossip:
         self._hashes[index] = self._state.state_hash()[:_HASH_BYTES]
         while len(self._hashes) > HASHES_KEPT:
             self._hashes.popitem(last=False)
-        portfolio = self._state.portfolio
-        gross = int(worst_exposure(portfolio, self._state.marks).sum())
-        self._holdings = msgpack.packb((index, portfolio.state_hash()[:_HASH_BYTES], gross))
 
     def forget_hashes(self) -> None:
         """Discard the state hashes from before a snapshot was restored, so that they are not compared."""
@@ -125,7 +118,7 @@ class NodeGossip:
         for round_number in itertools.count():
             self._publish()
             if round_number % SUMMARY_ROUNDS == 0:
-                self._publish_summaries()
+                self._gossip.publish(Topic.MEMORY, _MEMORY.pack(*self._trader.memory_digest()))
             self._compare()
             leader = replica.leader if QUIET.is_resting else None
             for send in self._gossip.tick(time.monotonic()):
@@ -142,10 +135,6 @@ class NodeGossip:
         self._gossip.publish(Topic.LIVENESS, msgpack.packb(liveness))
         if self._strategy:
             self._gossip.publish(Topic.STRATEGY, self._strategy)
-
-    def _publish_summaries(self) -> None:
-        self._gossip.publish(Topic.HOLDINGS, self._holdings)
-        self._gossip.publish(Topic.MEMORY, _MEMORY.pack(*self._trader.memory_digest()))
 
     def _compare(self) -> None:
         for entry in self._gossip.entries():

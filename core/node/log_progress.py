@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections import deque
 from collections.abc import Callable
 
 from core.model.state.machine import SwarmState
+from core.node.wakeup import Wakeup
 
 WAITING_MAX = 256
 
@@ -17,7 +17,7 @@ class LogProgress:
 
     def __init__(self, state: SwarmState) -> None:
         self._state = state
-        self._advanced = asyncio.Event()
+        self._advanced = Wakeup()
         self._waiting: deque[tuple[int, float, Callable[[], None]]] = deque(maxlen=WAITING_MAX)
 
     def advanced(self) -> None:
@@ -43,13 +43,4 @@ class LogProgress:
 
     async def reached(self, index: int, timeout_s: float) -> bool:
         """Wait until entry `index` is applied. Return False if that takes longer than `timeout_s`."""
-        if self._state.applied_index >= index:
-            return True
-        try:
-            async with asyncio.timeout(timeout_s):
-                while self._state.applied_index < index:
-                    self._advanced.clear()
-                    await self._advanced.wait()
-        except TimeoutError:
-            return False
-        return True
+        return await self._advanced.until(lambda: self._state.applied_index >= index, timeout_s)

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from core.market.events import MarketData
 from core.market.market_time import step_time_ns
 from core.model.records import CycleRecord
-from core.node.operators import LoopProfiler
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
+from core.node.profiling import LoopProfiler
 from core.timing.causes.chosen_cycles import ChosenCycles
 from core.timing.causes.flight_recorder import FLIGHT_RECORDER
 from core.timing.cycle_trace import CycleTrace
@@ -45,7 +45,7 @@ class CyclePublisher:
         )
         FLIGHT_RECORDER.log.cycles.append(trace)
         if self.profiler.slowed(record) or self.boundary.excludes(record):
-            self.profiler.sampling.add(record, trace)
+            self.profiler.add(record, trace)
             self.fills.discard(record.step)
             return
         if self.latency is not None:

@@ -237,66 +237,54 @@ def _outcomes(status: StrategyStatus) -> tuple[int, int, str]:
     return status.steps, status.silent, status.fault
 
 
-async def resign_when_unfit(
-    policy: ResignationPolicy,
-    state: SwarmState,
-    agreement: Agreement,
-    gossip: NodeGossip,
-    gateways: GatewayLinks,
-    resigner: Resigner,
-) -> None:
-    """Gossip whether this node reaches the gateway, and resign when `policy` requires. Runs on every node."""
-    while True:
-        await QUIET.sleep(CHECK_INTERVAL_S)
-        reaches_gateway = gateways.reaches_gateway()
-        if not reaches_gateway:
-            QUIET.rouse()
-        gossip.publish_gateway_link(reaches_gateway)
-        due = policy.check(
-            time.monotonic(),
-            leads=agreement.leads(),
-            reaches_gateway=reaches_gateway,
-            voters=state.membership.voters,
-            connected=gossip.peers_with_gateway_link(),
-        )
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResignationChecks:
+    """Performs the I/O for `ResignationPolicy`, on every node."""
+
+    policy: ResignationPolicy
+    state: SwarmState
+    agreement: Agreement
+    gossip: NodeGossip
+    resigner: Resigner
+
+    async def watch_gateway(self, gateways: GatewayLinks) -> None:
+        """Gossip whether this node reaches the gateway, and resign when the policy requires."""
+        while True:
+            await QUIET.sleep(CHECK_INTERVAL_S)
+            reaches_gateway = gateways.reaches_gateway()
+            if not reaches_gateway:
+                QUIET.rouse()
+            self.gossip.publish_gateway_link(reaches_gateway)
+            due = self.policy.check(
+                time.monotonic(),
+                leads=self.agreement.leads(),
+                reaches_gateway=reaches_gateway,
+                voters=self.state.membership.voters,
+                connected=self.gossip.peers_with_gateway_link(),
+            )
+            if due is not None:
+                self.resigner.resign(due.successors, due.reason)
+
+    async def watch_strategies(self, trader: Trader) -> None:
+        """Gossip how many strategies are failing here, and resign when the policy requires.
+
+        Where the nodes compare their plans, this replaces the leader even before its failure would change an order.
+        """
+        gossip = self.gossip
+        failures = StrategyFailures()
+        while True:
+            faults = failures.update(trader.strategies)
+            gossip.publish_failed_strategies(len(faults))
+            own = faults if self.agreement.leads() else []
+            failed = {peer: gossip.failed_strategies(peer) for peer in gossip.peers_with_gateway_link()} if own else {}
+            due = self.policy.check_strategies(time.monotonic(), own, self.state.membership.voters, failed)
+            if due is not None:
+                self.resigner.resign(due.successors, due.reason)
+            await QUIET.sleep(CHECK_INTERVAL_S)
+
+    def resign_overdue(self, restart_loop: Callable[[float], None]) -> None:
+        """End the leader's cycle, so that it sends nothing more, and resign, if another node can lead."""
+        due = self.policy.overdue(time.monotonic(), self.state.membership.voters, self.gossip.peers_with_gateway_link())
         if due is not None:
-            resigner.resign(due.successors, due.reason)
-
-
-async def resign_without_strategy(
-    policy: ResignationPolicy,
-    state: SwarmState,
-    agreement: Agreement,
-    gossip: NodeGossip,
-    trader: Trader,
-    resigner: Resigner,
-) -> None:
-    """Gossip how many strategies are failing here, and resign when `policy` requires. Runs on every node.
-
-    Where the nodes compare their plans, this replaces the leader even before its failure would change an order.
-    """
-    failures = StrategyFailures()
-    while True:
-        faults = failures.update(trader.strategies)
-        gossip.publish_failed_strategies(len(faults))
-        own = faults if agreement.leads() else []
-        failed = {peer: gossip.failed_strategies(peer) for peer in gossip.peers_with_gateway_link()} if own else {}
-        due = policy.check_strategies(time.monotonic(), own, state.membership.voters, failed)
-        if due is not None:
-            resigner.resign(due.successors, due.reason)
-        await QUIET.sleep(CHECK_INTERVAL_S)
-
-
-def resign_overdue(
-    policy: ResignationPolicy,
-    state: SwarmState,
-    *,
-    restart_loop: Callable[[float], None],
-    gossip: NodeGossip,
-    resigner: Resigner,
-) -> None:
-    """End the leader's cycle, so that it sends nothing more, and resign, if another node can lead."""
-    due = policy.overdue(time.monotonic(), state.membership.voters, gossip.peers_with_gateway_link())
-    if due is not None:
-        restart_loop(PATIENCE_S)  # The transfer can fail.
-        resigner.resign(due.successors, due.reason)
+            restart_loop(PATIENCE_S)  # The transfer can fail.
+            self.resigner.resign(due.successors, due.reason)

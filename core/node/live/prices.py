@@ -94,7 +94,7 @@ class LivePrices(Prices):
         self._events = context.events
         self._instruments = range(len(market.traded.symbols))
         self._own = OwnView(market, feed, context.state)
-        self._health = FeedHealth(context, market=market, feed=feed, bars=bars, own=self._own, pause=pause)
+        self._health = FeedHealth(context, market=market, feed=feed, bars=bars, pause=pause)
         self._told: dict[int, set[tuple[int, ...]]] = {}
         """The BAR_DTYPE rows that each peer returned for the step `_asked_about`."""
         self._asked_about = -1

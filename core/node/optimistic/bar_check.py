@@ -11,8 +11,6 @@ and the change takes effect at the next step.
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import hashlib
 import time
 from collections import deque
@@ -24,6 +22,7 @@ from numpy.typing import NDArray
 
 from core.model.state.machine import SwarmState
 from core.node.opinions import OpinionKind
+from core.node.wakeup import Wakeup
 from net.messages import Application, Channel
 
 WAIT_S: Final = 0.05
@@ -67,7 +66,7 @@ class BarCheck:
         self._bars_at = bars_at
         self._heard: dict[int, _Confirmation] = {}
         """The latest confirmation of each peer."""
-        self._arrived = asyncio.Event()
+        self._arrived = Wakeup()
         self._sent: deque[_Sent] = deque(maxlen=SENT_KEPT)
         """The bars in this node's latest digests."""
         self._proposed = _Proposed(-1, b"", 0.0)
@@ -128,7 +127,7 @@ class BarCheck:
         if not self._follows_decided(step):
             return False
         timeout_s = max(patience_s, WAIT_S + min(delay_s, DELAY_MAX_S))
-        await self._wait(lambda: len(self._recent_digests(step)) >= self._needed, timeout_s)
+        await self._arrived.until(lambda: len(self._recent_digests(step)) >= self._needed, timeout_s)
         return self._recent_digests(step).count(self.digest(step)) >= self._needed
 
     async def until_quorum_has(self, step: int, digest: bytes, timeout_s: float, *, leader: int | None = None) -> bool:
@@ -144,7 +143,7 @@ class BarCheck:
             dissenters = sum(each != digest for each in self._recent_digests(step, without=leader))
             return len(self._state.membership.voters) - dissenters < self._state.opinion_quorum
 
-        await self._wait(lambda: is_seen() or is_refuted(), timeout_s)
+        await self._arrived.until(lambda: is_seen() or is_refuted(), timeout_s)
         return is_seen()
 
     def shares_clock(self, now_ms: int, skew_ms: int) -> bool:
@@ -160,15 +159,6 @@ class BarCheck:
 
     def _follows_decided(self, step: int) -> bool:
         return int(self._state.decided_step.min()) == step - 1
-
-    async def _wait(self, is_done: Callable[[], bool], timeout_s: float) -> None:
-        if is_done():  # The digests have usually arrived, and the orders need not wait for a timer to be set.
-            return
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                while not is_done():
-                    self._arrived.clear()
-                    await self._arrived.wait()
 
     def _of_voters(self, without: int | None = None) -> list[_Confirmation]:
         voters = self._state.membership.voters

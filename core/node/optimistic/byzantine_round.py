@@ -8,17 +8,17 @@ from __future__ import annotations
 
 import math
 import time
-from typing import Final, Protocol
+from typing import Final
 
 from core.model.proposals import Veto
 from core.model.records import Severity
 from core.model.state.entries import DecisionBatch
 from core.model.toggles import Consensus, Toggles
-from core.node.agreement import Decided, progress_timeout_s
+from core.node.agreement import Agreement, Decided, progress_timeout_s
 from core.node.context import NodeContext
 from core.node.opinions import Opinions
 from core.node.optimistic.notices import Notices
-from core.node.optimistic.single_round import Agree, Log, Prepare, SingleRound
+from core.node.optimistic.single_round import Agree, Prepare, SingleRound
 from core.node.optimistic.veto_budget import VetoBudget
 from core.node.optimistic.vote_gate import VoteGate, is_dispute
 from core.timing.tracer import CycleTracer
@@ -34,20 +34,11 @@ _FAILED: Final = (
 _SLOW: Final = "gathering the opinions first while the nodes respond slowly; if this recurs, check their load and links"
 
 
-class ByzantineLog(Log, Protocol):
-    @property
-    def network_delay_s(self) -> float | None: ...
-
-    def leads(self) -> bool: ...
-
-    def place(self) -> tuple[int, int]: ...
-
-
 class ByzantineRound(SingleRound):
     """A `SingleRound` that also runs in Byzantine mode."""
 
     def __init__(
-        self, context: NodeContext, opinions: Opinions, *, log: ByzantineLog, tracer: CycleTracer, gate: VoteGate
+        self, context: NodeContext, opinions: Opinions, *, log: Agreement, tracer: CycleTracer, gate: VoteGate
     ) -> None:
         super().__init__(context.state, opinions, log=log, tracer=tracer)
         self._gate = gate

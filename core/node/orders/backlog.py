@@ -6,8 +6,6 @@ then. The venue is thus kept busy, and no decision grows old in the gateway's qu
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import time
 from collections import Counter
 from collections.abc import Iterable
@@ -19,6 +17,7 @@ from numpy.typing import NDArray
 
 from core.model.state.entries import OpenDecision
 from core.model.state.portfolio import Portfolio
+from core.node.wakeup import Wakeup
 from core.strategy.plan.books import Account
 
 TIMER_RESOLUTION_S: Final = 0.001
@@ -36,7 +35,7 @@ class Backlog:
         """The time that the venue takes for one order. Until it is known, any queue counts as too long."""
         self._progress_s = 0.0
         """The monotonic time of the last response, or of the first order after an idle period."""
-        self._changed = asyncio.Event()
+        self._changed = Wakeup()
 
     def add(self, decisions: Iterable[OpenDecision], slots: int) -> None:
         """Add orders that the gateway will send with at most `slots` in flight."""
@@ -85,9 +84,7 @@ class Backlog:
                 self.clear()
                 return
             self._changed.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(excess_s, left_s) + TIMER_RESOLUTION_S):
-                    await self._changed.wait()
+            await self._changed.sleep(min(excess_s, left_s) + TIMER_RESOLUTION_S)
 
 
 def hold_entries(proposals: NDArray[np.void], portfolio: Portfolio | Account) -> tuple[NDArray[np.void], list[int]]:

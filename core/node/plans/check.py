@@ -56,7 +56,7 @@ class PlanCheck:
         self._notices = Notices(context.events)
         self.bases = RecentBases(context.state, parts.prices, trader)
         self._own = OwnPlans(context.state, trader, parts.prices, self.bases, agreement=parts.agreement)
-        self.polling = Polling(context, parts, plans=self._own, wire=wire)
+        self.polling = Polling(context, plans=self._own, wire=wire)
         self._erratic = ErraticResults()
         self.standing = Standing(context.state, trader, self._erratic)
         self._offered: dict[int, StepPlan] = {}

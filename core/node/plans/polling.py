@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
-from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -16,7 +14,7 @@ from core.node.faults import Wire
 from core.node.opinions import OpinionKind
 from core.node.plans.own_plans import OwnPlans
 from core.node.plans.poll import Outcome, outcome_of, stances_needed
-from core.node.trading_parts import TradingParts
+from core.node.wakeup import Wakeup
 from core.session.endpoints import timer_scale
 from net.messages import Application, Channel
 
@@ -27,7 +25,7 @@ WAIT_S: Final = 0.3
 class Polling:
     """Runs one poll at a time, and responds to one poll of each peer at a time."""
 
-    def __init__(self, context: NodeContext, parts: TradingParts, *, plans: OwnPlans, wire: Wire) -> None:
+    def __init__(self, context: NodeContext, *, plans: OwnPlans, wire: Wire) -> None:
         self._node = context.node
         self._state = context.state
         self._wait_s = WAIT_S * timer_scale(context.settings)
@@ -37,7 +35,7 @@ class Polling:
         self._poll_id = time.time_ns()  # A response to a poll from before a restart must not count.
         self._asked: list[int] = []
         self._stances: dict[int, Stance] = {}
-        self._received = asyncio.Event()
+        self._received = Wakeup()
         self._responding_to: set[int] = set()
 
     async def run(self, poll: Poll, leader: int) -> Outcome | None:
@@ -56,19 +54,11 @@ class Polling:
         def is_settled(count: int) -> bool:
             return len(stances) >= count or outcome_of(stances.values(), len(voters)) is Outcome.OUTVOTED
 
-        if not await self._wait(lambda: is_settled(stances_needed(len(voters)))):
+        if not await self._received.until(lambda: is_settled(stances_needed(len(voters))), self._wait_s):
             return None
-        await self._wait(lambda: is_settled(len(asked)))
+        await self._received.until(lambda: is_settled(len(asked)), self._wait_s)
         self._poll = None
         return outcome_of(stances.values(), len(voters))
-
-    async def _wait(self, is_done: Callable[[], bool]) -> bool:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._wait_s):
-                while not is_done():
-                    self._received.clear()
-                    await self._received.wait()
-        return is_done()
 
     def receive_stance(self, sender: int, message: Application) -> None:
         if message.request_id == self._poll_id and sender in self._asked:

@@ -28,10 +28,7 @@ class ChartHistory(LogFollower):
         self._equity = np.zeros(STEPS_MAX)
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
-        self.applied()
-
-    def applied(self) -> None:
-        """Record the equity at the last decided step. Call it after each applied entry."""
+        """Record the equity at the last decided step."""
         state = self._state
         step = max(state.decided_step.tolist())
         if step >= 0:

@@ -88,10 +88,6 @@ class DeniedDecisions:
         if not denial.unverified:
             self._unexplained.append(denial)
 
-    def latest(self) -> list[DeniedDecision]:
-        """Return the denied decisions, newest first, without verifying late opinions."""
-        return self.latest_verified(None)
-
     def latest_verified(self, verifier: Verifier | None) -> list[DeniedDecision]:
         """Return the denied decisions, newest first. With a `verifier`, leave out late opinions that it rejects."""
         found = []

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sized
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import Final
 
 from core.market.pace import seconds_per_step
 from core.model.state.machine import SwarmState
@@ -13,6 +12,7 @@ from core.node.watch.debts import Account
 from core.session.settings import Settings
 from core.strategy.guarded import START_MAX_S
 from core.strategy.plan.missed_bars import FETCH_TIMEOUT_S, RECENT_STEPS
+from core.strategy.trader import Trader
 from core.timing.hangs.leader import WARM_UP_S
 
 STRATEGY_S: Final = 1.0
@@ -29,36 +29,23 @@ OVERLOAD_FACTOR: Final = 10
 """On an overloaded machine, only one in this many checks counts."""
 
 
-class Analysis(Protocol):
-    """What a node computes at each step while it leads."""
-
-    @property
-    def matched_patterns(self) -> int: ...
-
-    @property
-    def strategies(self) -> Sized: ...
-
-    @property
-    def leader_strategy_s(self) -> float: ...
-
-
 @dataclass(frozen=True, slots=True)
 class Workload:
     """The work of a cycle that takes longer than the normal grace assumes."""
 
     settings: Settings
-    analysis: Analysis
+    trader: Trader
 
     @property
     def slow_strategies_s(self) -> float:
         """The time for which slow strategies may keep an honest leader from all of its other work."""
-        usual_s = len(self.analysis.strategies) * STRATEGY_S
-        return CALLS_IN_TURN * max(0.0, self.analysis.leader_strategy_s - usual_s)
+        usual_s = len(self.trader.strategies) * STRATEGY_S
+        return CALLS_IN_TURN * max(0.0, self.trader.leader_strategy_s - usual_s)
 
     def allowance_s(self, state: SwarmState, step: int, *, is_first: bool) -> float:
         """Return the further time for `step`. `is_first` means that no step was decided since this node started."""
         settings = self.settings
-        strategies = len(self.analysis.strategies)
+        strategies = len(self.trader.strategies)
         seconds = seconds_per_step(settings.pace) + self._matching_s(state)
         # The normal grace covers one strategy. The peers may run each of them only after the leader has.
         seconds += 2 * max(0, strategies - 1) * STRATEGY_S
@@ -74,7 +61,7 @@ class Workload:
         length = self.settings.window_steps
         cells = length * min(length, 2 * self.settings.band_steps + 1)
         cell_s = PYTHON_CELL_S if state.toggles.dtw_kernel is DtwKernel.PYTHON else KERNEL_CELL_S
-        return len(state.spec.instruments) * self.analysis.matched_patterns * cells * cell_s
+        return len(state.spec.instruments) * self.trader.matched_patterns * cells * cell_s
 
 
 class StepDebt:

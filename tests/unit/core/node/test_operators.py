@@ -15,7 +15,8 @@ import pytest
 from core.model.control_requests import SampleRequest, SampleStep
 from core.model.messages import Claim, Control
 from core.model.toggles import BASELINE
-from core.node.operators import FREE_TO_READ, ControlClaims, LoopProfiler, OperatorCommands
+from core.node.operators import FREE_TO_READ, ControlClaims, OperatorCommands
+from core.node.profiling import LoopProfiler
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.node_context import node_context
 
@@ -131,9 +132,9 @@ def profiled_cycles(during: list[int], after: list[int]) -> tuple[list[int], lis
         return [cycle for cycle in cycles if profiler.slowed(SimpleNamespace(cycle=cycle))]
 
     async def profile() -> list[int]:
-        profiler.take_step(200, SampleRequest(SampleStep.SAMPLE, 1))
+        profiler.respond(200, SampleRequest(SampleStep.SAMPLE, 1))
         excluded = lead(during)
-        profiler.take_step(200, SampleRequest(SampleStep.COLLECT, 1))
+        profiler.respond(200, SampleRequest(SampleStep.COLLECT, 1))
         return excluded + lead(after)
 
     return asyncio.run(profile()), events

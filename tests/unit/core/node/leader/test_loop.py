@@ -15,7 +15,7 @@ from core.model.state.signed_changes import TradingState
 from core.node.agreement import LeadershipLostError
 from core.node.execution import GatewayAwayError
 from core.node.leader.reports import ReportCommitter
-from core.node.leader.resignation_policy import PATIENCE_S, ResignationPolicy, resign_overdue
+from core.node.leader.resignation_policy import PATIENCE_S, ResignationChecks, ResignationPolicy
 from core.session.settings import Settings
 from tests.support.leader_loop import leader_loop
 from tests.support.node_context import node_context
@@ -107,9 +107,10 @@ def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_resignation_fails
         state = Log().state
         resigner = Mock()
         gossip = Mock(peers_with_gateway_link=lambda: {2})
-        resign_overdue(
-            ResignationPolicy(0, state), state, restart_loop=leader.restart, gossip=gossip, resigner=resigner
+        checks = ResignationChecks(
+            policy=ResignationPolicy(0, state), state=state, agreement=Mock(), gossip=gossip, resigner=resigner
         )
+        checks.resign_overdue(leader.restart)
         resigner.resign.assert_called_once_with([2], ANY)
         await asyncio.sleep(PATIENCE_S + 10)
         assert sent == []

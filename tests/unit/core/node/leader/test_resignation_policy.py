@@ -15,9 +15,9 @@ from core.model.state.entries import Applied, DecisionBatch, sum_of
 from core.model.state.signed_changes import TradingState
 from core.node.leader.resignation_policy import (
     FIRST_ROUND_S,
+    ResignationChecks,
     ResignationPolicy,
     StrategyFailures,
-    resign_without_strategy,
 )
 from core.node.resignation import Resigner
 from net.messages import Mode
@@ -116,15 +116,14 @@ def test_a_node_gossips_and_resigns_for_a_strategy_that_has_not_worked(
     status = StrategyStatus("Own", "", steps, silent, fault, 0)
 
     async def check_once() -> None:
-        watch = resign_without_strategy(
-            ResignationPolicy(0, make_state()),
-            state,
-            agreement,
-            gossip,
-            Mock(strategies=[status]),
-            Resigner(agreement, Mock()),
+        checks = ResignationChecks(
+            policy=ResignationPolicy(0, make_state()),
+            state=state,
+            agreement=agreement,
+            gossip=gossip,
+            resigner=Resigner(agreement, Mock()),
         )
-        task = asyncio.create_task(watch)
+        task = asyncio.create_task(checks.watch_strategies(Mock(strategies=[status])))
         await asyncio.sleep(0)
         task.cancel()
 

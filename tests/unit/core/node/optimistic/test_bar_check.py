@@ -11,6 +11,7 @@ import pytest
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, absent_bar
 from core.node.optimistic.bar_check import BINDING_S, BarCheck
+from core.node.wakeup import Wakeup
 from tests.support.state.machine import make_state
 
 
@@ -63,7 +64,7 @@ def test_a_follower_counts_the_leader_and_itself_once_each() -> None:
     follower = node(7)
 
     def is_seen() -> bool:
-        follower._arrived = asyncio.Event()  # Each call has its own event loop.
+        follower._arrived = Wakeup()  # Each call has its own event loop.
         return asyncio.run(follower.until_quorum_has(0, node(7).digest(0), 0.0, leader=0))
 
     follower.message(0)

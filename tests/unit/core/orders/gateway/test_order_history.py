@@ -97,7 +97,7 @@ def test_denied_decisions_are_kept_with_their_reason_and_few_of_each_step() -> N
     denied.applied(batch(rows, {0: Veto.PRICE_BAND}), (Veto.PRICE_BAND, Veto.NONE))
     denied.applied(batch(rows), (Veto.NONE, Veto.EXPOSURE_LIMIT))
     denied.applied(batch(rows), (Veto.DUPLICATE, Veto.DUPLICATE))
-    last, first = denied_decisions([asdict(each) for each in denied.latest()])
+    last, first = denied_decisions([asdict(each) for each in denied.latest_verified(None)])
     assert (last.instrument, last.side, last.quantity, last.limit_price, last.veto) == (
         "BBB", "sell", 2.0, 9.0, "exposure limit",
     )  # fmt: skip
