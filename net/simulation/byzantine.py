@@ -100,10 +100,12 @@ class Adversary:
     def _other_proposal(self, sender: int, to: int, message: Propose) -> ConsensusMessage:
         """Return a validly signed proposal that has a different payload for odd-numbered recipients."""
         payload = message.payload + b" twin" if to % 2 and message.kind is EntryKind.DATA else message.payload
-        entry = Entry(message.height, message.view, message.kind, payload)
-        digest = entry_digest(message.parent, entry)
+        return self._signed(sender, replace(message, payload=payload))
+
+    def _signed(self, sender: int, message: Propose) -> Propose:
+        digest = entry_digest(message.parent, Entry(message.height, message.view, message.kind, message.payload))
         said = signed_bytes(self._context(message.epoch), Phase.NOTARIZE, message.view, message.height, digest)
-        return replace(message, payload=payload, signature=signer(sender)(said))
+        return replace(message, signature=signer(sender)(said))
 
     def _older_start(self, sender: int, message: Propose, random: Random) -> ConsensusMessage:
         """Rewrite a view's first proposal to extend a randomly chosen recent block, which may fork the chain below a
@@ -111,10 +113,7 @@ class Adversary:
         key = (message.view, message.height)
         if key not in self._starts:
             height, parent = random.choice([*self._blocks[-3:], (message.height - 1, message.parent)])
-            entry = Entry(height + 1, message.view, message.kind, message.payload)
-            digest = entry_digest(parent, entry)
-            said = signed_bytes(self._context(message.epoch), Phase.NOTARIZE, message.view, height + 1, digest)
-            self._starts[key] = replace(message, height=height + 1, parent=parent, signature=signer(sender)(said))
+            self._starts[key] = self._signed(sender, replace(message, height=height + 1, parent=parent))
         return self._starts[key]
 
     def _false_switch(self, sender: int, message: Propose, random: Random) -> Propose | None:
@@ -125,10 +124,7 @@ class Adversary:
             switch = None
             if random.random() < _SWITCHES:
                 payload = random.choice(false_switches(self.n))
-                entry = Entry(message.height, message.view, EntryKind.SWITCH, payload)
-                digest = entry_digest(message.parent, entry)
-                said = signed_bytes(self._context(message.epoch), Phase.NOTARIZE, message.view, message.height, digest)
-                switch = replace(message, kind=EntryKind.SWITCH, payload=payload, signature=signer(sender)(said))
+                switch = self._signed(sender, replace(message, kind=EntryKind.SWITCH, payload=payload))
             self._switches[key] = switch
         return self._switches[key]
 

@@ -239,7 +239,7 @@ class Cluster(Truth):
                 continue
             unit_s = 1.0 if number in slow else 1e-6
             for sample in range(1, SAMPLES_KEPT + 1):
-                node.replica.observe_round_trips(dict.fromkeys(node.replica.peers, sample * unit_s), limits_s={})
+                node.replica.observe_round_trips(dict.fromkeys(node.replica.log.peers, sample * unit_s), limits_s={})
 
     def transfer(self, to: int) -> None:
         """Make the Raft leader, if there is one, transfer leadership to `to`. A refusal is ignored."""
@@ -277,7 +277,7 @@ class Cluster(Truth):
         return [
             node.id
             for node in self.nodes
-            if node.replica is None or not newest.membership.entitles(node.id, node.replica.incarnation)
+            if node.replica is None or not newest.membership.entitles(node.id, node.replica.log.incarnation)
         ]
 
     @property
@@ -288,7 +288,7 @@ class Cluster(Truth):
         """
         replicas = [node.replica for node in self.nodes if node.replica is not None]
         return len(replicas) == self.n and all(
-            each.membership.entitles(other.node, other.incarnation) for each in replicas for other in replicas
+            each.membership.entitles(other.node, other.log.incarnation) for each in replicas for other in replicas
         )
 
     def change_members(self, node_id: int, change: Callable[[Membership], Membership]) -> None:

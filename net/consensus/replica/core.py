@@ -35,14 +35,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from random import Random
 from types import MappingProxyType
 
-from net.consensus.certificate import Verifier
 from net.consensus.effects import Effect, Evidence, ReadReady, ReplicaStatus, RestoreState, Send
 from net.consensus.epoch import Epoch, SwitchOrder, check_log_stays, check_rules_known, encode_switch
 from net.consensus.membership import Membership, all_voters, byzantine_faults
 from net.consensus.replica.catch_up import ReplicaCatchUp
 from net.consensus.replica.checkpointing import Checkpointing
 from net.consensus.replica.epoch_cores import EarlyMessages, EpochCores
-from net.consensus.replica.history import History
 from net.consensus.replica.log import ReplicaLog, Validate
 from net.consensus.replica.ordering import ReplicaOrdering
 from net.consensus.replica.recovery import Recovery
@@ -187,15 +185,6 @@ class Replica:
         return self.log.node
 
     @property
-    def incarnation(self) -> bytes:
-        """The identifier of this node's disk; empty for the original disk of an initial member."""
-        return self.log.incarnation
-
-    @property
-    def history(self) -> History:
-        return self.log.history
-
-    @property
     def mode(self) -> Mode:
         return self.log.mode
 
@@ -217,27 +206,9 @@ class Replica:
         return self.log.nodes
 
     @property
-    def peers(self) -> tuple[int, ...]:
-        return self.log.peers
-
-    @property
-    def voting(self) -> bool:
-        """Whether this node, with its current disk, may vote in the running epoch."""
-        return self.log.voting
-
-    @property
     def abstains(self) -> bool:
         """Whether this node gave up the current Byzantine view, and so votes for no proposal until the next one."""
         return self.log.bft is not None and self.log.bft.state.nullified
-
-    @property
-    def verifier(self) -> Verifier:
-        return self.log.verifier
-
-    @property
-    def byzantine_context(self) -> bytes:
-        """The digest included in every signed Byzantine vote, which makes the vote valid only in this epoch."""
-        return self.log.byzantine_context
 
     @property
     def commit_index(self) -> int:
@@ -251,11 +222,6 @@ class Replica:
     @property
     def leader(self) -> int | None:
         return self.log.leader
-
-    @property
-    def is_leader(self) -> bool:
-        """Whether this node is the leader and knows every entry that was committed before its term or view."""
-        return self.log.is_leader
 
     @property
     def last_index(self) -> int:

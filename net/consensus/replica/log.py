@@ -55,6 +55,8 @@ class ReplicaLog:
     bft: BftCore | None
     """The Byzantine core. It orders the log in BFT mode, certifies critical entries in AUTO, and is None in RAFT."""
     auto: AutoQueue | None
+    voting: bool
+    """Whether this node, with its current disk, may vote in the running epoch."""
 
     def __init__(
         self,
@@ -74,6 +76,7 @@ class ReplicaLog:
     ) -> None:
         self.node = node
         self.incarnation = b""
+        """The identifier of this node's disk; empty for the original disk of an initial member."""
         self.history = History(GENESIS_DIGEST, settings.history_entries)
         self._sign = sign
         self._random = random

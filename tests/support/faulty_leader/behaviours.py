@@ -189,7 +189,9 @@ class Equivocates(FaultyLeader):
         self.note_fault()
         payload = self.encode(_with_other_deadline(self.batches[0]))
         digest = entry_digest(message.parent, Entry(message.height, message.view, EntryKind.DATA, payload))
-        vote = signed_bytes(self.node._replica.byzantine_context, Phase.NOTARIZE, message.view, message.height, digest)
+        vote = signed_bytes(
+            self.node._replica.log.byzantine_context, Phase.NOTARIZE, message.view, message.height, digest
+        )
         return replace(message, kind=EntryKind.DATA, payload=payload, signature=self.node._identity.sign(vote))
 
 

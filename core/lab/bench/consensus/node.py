@@ -236,7 +236,7 @@ class BenchNode:
         status = self._replica.status()
         epoch = self._replica.running_epoch
         return {
-            "is_leader": self._replica.is_leader,
+            "is_leader": self._replica.log.is_leader,
             "mode": status.mode.name,
             "epoch": status.epoch,
             "commit_index": status.commit_index,

@@ -86,12 +86,12 @@ def test_entries_given_one_by_one_are_no_full_answer() -> None:
     cluster = behind(Mode.BFT)
     other = cluster.nodes[0].replica
     assert other is not None
-    entries = other.history.slice(1, 8, 1 << 20)
+    entries = other.log.history.slice(1, 8, 1 << 20)
     answer = CommittedEntries(1, other.commit_index, entries)
     assert is_full(answer, limit=8)
     assert not is_full(replace(answer, entries=entries[:1]), limit=8)
     assert not is_full(replace(answer, entries=()), limit=8)
-    everything = other.history.slice(1, 1 << 20, 1 << 30)
+    everything = other.log.history.slice(1, 1 << 20, 1 << 30)
     assert is_full(replace(answer, entries=everything), limit=1 << 20), "there is no more"
 
 

@@ -492,7 +492,7 @@ def test_status_tells_what_holds() -> None:
     cluster.run(cluster.now + 1.0)
     assert cluster.nodes[1].replica is not None
     assert cluster.nodes[1].replica.status().role == "replica"
-    assert node.is_leader
+    assert node.log.is_leader
 
 
 def test_every_record_of_a_byzantine_run_decodes() -> None:
@@ -518,7 +518,7 @@ def test_a_witness_settles_only_one_request_for_a_repeated_payload() -> None:
 def test_no_follower_claims_to_lead(mode: Mode) -> None:
     cluster = run_cluster(mode, [b"one"])
     replicas = [cluster.nodes[node].replica for node in range(4)]
-    assert [each.log.node for each in replicas if each is not None and each.is_leader] == [cluster.leader]
+    assert [each.log.node for each in replicas if each is not None and each.log.is_leader] == [cluster.leader]
 
 
 def test_by_default_no_payload_needs_a_witness() -> None:

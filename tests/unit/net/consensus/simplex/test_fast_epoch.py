@@ -185,5 +185,5 @@ def test_the_upgrade_ends_the_fast_path_even_for_a_node_that_catches_up_from_a_c
         cluster.run(cluster.now + 0.1)
     cluster.boot(3)
     assert cluster.run(cluster.now + 10, lambda: cluster.all_decided(payloads))
-    assert cluster.nodes[3].replica.history.first_index > 1
+    assert cluster.nodes[3].replica.log.history.first_index > 1
     assert not any(node.replica.running_epoch.fast_path for node in cluster.nodes)

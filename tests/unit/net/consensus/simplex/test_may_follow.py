@@ -44,7 +44,7 @@ def test_a_block_that_conflicts_with_an_ancestor_gets_no_certificate_and_ends_th
     cluster.propose(0, [b"a1"])
     cluster.run(cluster.now + pause_s)
     cluster.propose(0, [b"a2"])
-    assert cluster.run(5.0, stop=lambda: cluster.nodes[1].replica.is_leader)
+    assert cluster.run(5.0, stop=lambda: cluster.nodes[1].replica.log.is_leader)
     assert logged(cluster) == [b"a1"]
 
 
