@@ -9,15 +9,15 @@ from collections import Counter
 from dataclasses import asdict
 from math import inf
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
 from core.model.conditions import Condition
-from core.model.messages import plain_number
+from core.model.messages import NodeReport, plain_number
+from core.model.records import EventRow
 from core.node.events import EventLog
 from core.node.orders.fill_timer import FillTimer
-from core.node.telemetry import NodeReporter
 from core.timing.histogram import Histogram
 from core.timing.order_latency import OrderLatency
 from net.bounded import KIB, read_text
@@ -36,13 +36,19 @@ def load_or_create_token(path: Path) -> str:
     return read_text(path, KIB, "a token").strip()
 
 
+class Reporter(Protocol):
+    """Builds the node's status report (`core.node.telemetry.NodeReporter`)."""
+
+    def report(self, events: tuple[EventRow, ...]) -> NodeReport: ...
+
+
 class ControlPages:
     def __init__(
         self,
         token: str,
         endpoint: Endpoint,
         *,
-        reporter: NodeReporter,
+        reporter: Reporter,
         events: EventLog,
         fills: FillTimer,
         latency: OrderLatency | None,
