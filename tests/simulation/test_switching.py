@@ -228,7 +228,7 @@ def test_a_checkpoint_slower_than_the_next_ones_still_arrives(mode: Mode) -> Non
         own = cluster.nodes[away].replica
         assert own is not None
         if not began_at and own.commit_index >= 40:
-            began_at = own.history.first_index
+            began_at = own.log.history.first_index
     best = max(node.replica.commit_index for node in cluster.nodes if node.replica is not None)
     assert best > 400
     assert own.commit_index > best - 12, "it keeps up with the load"

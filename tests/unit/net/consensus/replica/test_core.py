@@ -273,13 +273,13 @@ def test_a_byzantine_epoch_takes_no_witness_from_a_peer() -> None:
     cluster = run_cluster(Mode.BFT, [b"one"])
     source = cluster.nodes[0].replica
     assert source is not None
-    committed = source.history.slice(1, 1, 1 << 20)[0]
+    committed = source.log.history.slice(1, 1, 1 << 20)[0]
     laggard = replica(3, mode=Mode.BFT)
     laggard.start(0.0)
     padded = replace(committed, witness=witness_for(b"one"))
     effects = laggard.step(0, CommittedEntries(1, 1, (padded,)), 0.1)
     assert [effect.entries for effect in effects if isinstance(effect, Commit)] == [(committed,)]
-    assert laggard.history.slice(1, 1, 1 << 20) == (committed,)
+    assert laggard.log.history.slice(1, 1, 1 << 20) == (committed,)
 
 
 @pytest.mark.parametrize("false", [{"epoch": 99}, {"epoch": 0}, {"parent": b"false"}])
@@ -300,7 +300,7 @@ def test_a_leader_that_passes_on_certificates_with_a_false_field_keeps_nobody_fr
     for node in (1, 2, 3):
         before = cluster.nodes[node].replica
         assert before is not None
-        assert {each.certificate.epoch for each in before.history.between(1, before.commit_index)} == {1}
+        assert {each.certificate.epoch for each in before.log.history.between(1, before.commit_index)} == {1}
         cluster.crash(node)
         cluster.boot(node)
         after = cluster.nodes[node].replica
@@ -329,7 +329,7 @@ def test_a_byzantine_epoch_takes_no_entry_on_a_peers_word() -> None:
     cluster = run_cluster(Mode.BFT, [b"one"])
     source = cluster.nodes[0].replica
     assert source is not None
-    committed = source.history.slice(1, 1, 1 << 20)[0]
+    committed = source.log.history.slice(1, 1, 1 << 20)[0]
     for signers in ((), (0,), (0, 1)):
         weak = replace(
             committed.certificate, signers=signers, signatures=committed.certificate.signatures[: len(signers)]
