@@ -69,7 +69,7 @@ def test_trades_and_queues_are_those_of_liquibook(seed: int) -> None:
     messages = messages[messages[:, 0] != kernel.REDUCE]
     messages = messages[(messages[:, 0] != kernel.ORDER) | (messages[:, 4] > 0)]
     messages[:, 6] = np.where(messages[:, 6] == kernel.IOC, kernel.IOC, kernel.GTC)
-    ours = run_plain(messages, kernel.EXPIRE_TAKER, FeeSchedule())
+    ours = run_plain(messages, FeeSchedule())
     fills, resting = run_liquibook(messages)
     assert len(fills) > 3_000
     assert [tuple(row) for row in ours.trades[:, 1:5].tolist()] == fills

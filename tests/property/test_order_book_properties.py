@@ -8,9 +8,10 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
-from core.exchanges.local.order_book import BUY, SELL, OrderBook, Outcome, SelfTradePrevention
+from core.exchanges.local.order_book import BUY, SELL, OrderBook, Outcome
 from core.model.orders import TimeInForce as T
 from tests.support.tiers import sized
+from tests.support.venue.contents import best_price, queue_at
 
 PRICES = st.integers(95, 105)
 ORDERS = st.tuples(
@@ -37,9 +38,8 @@ class Resting:
 class ListBook:
     """The oracle: one list of resting orders in time order."""
 
-    def __init__(self, prevention: SelfTradePrevention) -> None:
+    def __init__(self) -> None:
         self.orders: list[Resting] = []
-        self.prevention = prevention
 
     def facing(self, side: int, price: int | None) -> list[Resting]:
         found = [o for o in self.orders if o.side == -side and (price is None or (o.price - price) * side <= 0)]
@@ -49,7 +49,7 @@ class ListBook:
         for order in self.facing(side, price):
             if order.owner != owner:
                 lots -= order.lots
-            elif self.prevention is not SelfTradePrevention.EXPIRE_MAKER:
+            else:
                 return lots <= 0
             if lots <= 0:
                 return True
@@ -69,9 +69,7 @@ class ListBook:
             if lots == 0 or stopped:
                 break
             if maker.owner == owner:
-                if self.prevention is not SelfTradePrevention.EXPIRE_TAKER:
-                    self.orders.remove(maker)
-                stopped = self.prevention is not SelfTradePrevention.EXPIRE_MAKER
+                stopped = True
                 continue
             part = min(lots, maker.lots)
             trades.append((maker.order_id, maker.price, part))
@@ -86,9 +84,9 @@ class ListBook:
 
 @pytest.mark.slow
 @settings(max_examples=sized(100, full=300), deadline=None)
-@given(st.sampled_from(list(SelfTradePrevention)), st.lists(st.one_of(ORDERS, ORDERS, CANCELS, REDUCES), max_size=60))
-def test_book_equals_the_sorted_list(prevention: SelfTradePrevention, messages: list[tuple]) -> None:  # type: ignore[type-arg]
-    book, oracle = OrderBook(prevention), ListBook(prevention)
+@given(st.lists(st.one_of(ORDERS, ORDERS, CANCELS, REDUCES), max_size=60))
+def test_book_equals_the_sorted_list(messages: list[tuple]) -> None:  # type: ignore[type-arg]
+    book, oracle = OrderBook(), ListBook()
     for order_id, message in enumerate(messages, start=1):
         if message[0] == "cancel":
             found = next((o for o in oracle.orders if o.order_id == message[1]), None)
@@ -114,12 +112,12 @@ def test_book_equals_the_sorted_list(prevention: SelfTradePrevention, messages: 
 
 
 def check_same(book: OrderBook, oracle: ListBook) -> None:
-    bid, ask = book.best(BUY), book.best(SELL)
+    bid, ask = best_price(book, BUY), best_price(book, SELL)
     assert bid is None or ask is None or bid < ask
-    assert len(book) == len(oracle.orders)
+    assert len(book._orders) == len(oracle.orders)
     for side in (BUY, SELL):
         mine = [o for o in oracle.orders if o.side == side]
         prices = sorted({o.price for o in mine}, reverse=side == BUY)
         assert book.depth(side, 1_000) == [(p, sum(o.lots for o in mine if o.price == p)) for p in prices]
         for price in prices:
-            assert book.queue(side, price) == [(o.order_id, o.owner, o.lots) for o in mine if o.price == price]
+            assert queue_at(book, side, price) == [(o.order_id, o.owner, o.lots) for o in mine if o.price == price]

@@ -49,7 +49,7 @@ CREATE TABLE IF NOT EXISTS checkpoint (
     one INTEGER PRIMARY KEY CHECK (one = 1), end INTEGER NOT NULL, checksum INTEGER NOT NULL, state BLOB NOT NULL
 );
 """
-_order_fields: Final = attrgetter(*VenueOrder.__slots__)
+pack_order: Final = attrgetter(*VenueOrder.__slots__)
 _trade_fields: Final = attrgetter(*Traded.__slots__)
 _STATUS_AT: Final = VenueOrder.__slots__.index("status")
 
@@ -167,7 +167,7 @@ class OrderArchive:
 
     def write(self, checkpoint: Checkpoint, ended: Ended) -> None:
         """Store the checkpoint and the finished orders and trades in one transaction."""
-        orders = [(o.order_id, o.owner, o.instrument, encode(_order_fields(o))) for o in ended.orders]
+        orders = [(o.order_id, o.owner, o.instrument, encode(pack_order(o))) for o in ended.orders]
         names = [(owner, name, order_id) for (owner, name), order_id in ended.names.items()]
         trades = [(i, at, owner, t.trade_id, encode(_trade_fields(t))) for i, at, owner, t in ended.trades]
         position = checkpoint.position
@@ -201,9 +201,6 @@ class OrderArchive:
             with self._failing():  # entered only on failure, because the query runs for every new order
                 raise
         return None if found is None else int(found[0])
-
-    def orders(self, owner: int) -> list[VenueOrder]:
-        return self._orders("SELECT row FROM orders WHERE owner = ? ORDER BY order_id", owner)
 
     def page(self, owner: int, instrument: int, first: int | None, limit: int) -> list[VenueOrder]:
         """Return up to `limit` ended orders in one instrument, sorted by id: from `first`, or the newest if None."""
@@ -245,11 +242,6 @@ class OrderArchive:
     def _all(self, query: str, *values: object) -> list[tuple[Any, ...]]:
         with self._failing():
             return self._db.execute(query, values).fetchall()
-
-
-def pack_order(order: VenueOrder) -> tuple[Any, ...]:
-    fields: tuple[Any, ...] = _order_fields(order)
-    return fields
 
 
 def unpack_order(row: tuple[Any, ...]) -> VenueOrder:

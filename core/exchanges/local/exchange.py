@@ -102,7 +102,7 @@ class Exchange(ExchangeState):
         self._random = random_source or random.Random(0)
         self._quantum_value = float(scale.quantum.step)
         count = len(scale.instruments)
-        self._books = [OrderBook(settings.self_trade_prevention) for _ in range(count)]
+        self._books = [OrderBook() for _ in range(count)]
         self._renames_cancelled = settings.as_documented
         self._record_trade = record_trade
         self._price_number, self._repriced = 0, 0
@@ -349,12 +349,6 @@ class Exchange(ExchangeState):
         """Whether a checkpoint is due; never true while events are waiting to be journalled."""
         return not self._happened and super().is_checkpoint_due
 
-    def restore(self, events: Iterable[VenueEvent]) -> None:
-        """Apply a whole journal's events to a new exchange without an archive, and open its books."""
-        for event in events:
-            self.apply(event)
-        self.open_books()
-
     def recover(self, journal: VenueJournal) -> None:
         """Restore a new exchange from its archive's last checkpoint and the journal's later events.
 
@@ -485,8 +479,6 @@ class Exchange(ExchangeState):
         else:
             self._refuse_bad_terms(new.instrument, new.price_ticks, new.quantity_lots)
         self._refuse_below_floor(new.instrument, new.side, new.trigger_ticks or new.price_ticks)
-        if not new.price_ticks and 0 < self.settings.market_lots_max < new.quantity_lots:
-            raise rejects.filter_failure("MARKET_LOT_SIZE")
 
     def _refuse_too_many(self, owner: int, new: NewOrder) -> None:
         if new.trigger_ticks:
@@ -560,9 +552,6 @@ class Exchange(ExchangeState):
             if trade.maker_owner != HOUSE:
                 self._maker_traded(instrument, trade, trade_id, now_ms)
             self._traded(order_id, trade_id, trade, is_maker=False, now_ms=now_ms)
-        for prevented in match.prevented:
-            self._resting[instrument] -= 1
-            self._end(prevented, OrderStatus.EXPIRED_IN_MATCH, now_ms)
         if match.outcome is Outcome.EXPIRED:
             self._end(order_id, OrderStatus.EXPIRED, now_ms)
         elif match.outcome is Outcome.OUT_OF_RANGE:

@@ -66,9 +66,8 @@ BEGINNING: Final = Position(len(MAGIC), zlib.crc32(MAGIC))
 class VenueJournal:
     """The venue's open event journal. An advisory lock keeps a second process from opening it."""
 
-    def __init__(self, path: Path, sync: bool = False, segment_bytes: int = SEGMENT_BYTES) -> None:
+    def __init__(self, path: Path, segment_bytes: int = SEGMENT_BYTES) -> None:
         self.path = path
-        self._sync = sync
         self._segment_bytes = segment_bytes
         self._file = _open_locked(path)
         if os.fstat(self._file).st_size < len(MAGIC):
@@ -76,8 +75,6 @@ class VenueJournal:
             os.write(self._file, MAGIC)
         self.position = BEGINNING
         """The position after the last frame that `recover` read or `append` wrote."""
-        self.cut_bytes = 0
-        """Size of the torn tail that `recover` truncated."""
         self._failed = ""
         self._start = BEGINNING
         """The position of the current file's first frame."""
@@ -108,7 +105,6 @@ class VenueJournal:
                 yield events
         size, whole = os.fstat(self._file).st_size, self.position.end - hidden_bytes
         if whole < size:
-            self.cut_bytes = size - whole
             os.ftruncate(self._file, whole)
 
     def rotate_if_large(self) -> None:
@@ -173,8 +169,6 @@ class VenueJournal:
         written = os.write(self._file, data)
         while written < len(data):
             written += os.write(self._file, data[written:])
-        if self._sync:
-            sync_file(self._file, data_only=True)
         self._passed(data)
 
     def close(self) -> None:

@@ -38,18 +38,12 @@ class LiquiditySettings:
             raise ValueError(f"liquidity: depth_per_level = {self.depth_per_level}; must be a positive amount")
 
 
-def ladder(close_ticks: int, quantum_value: float, settings: LiquiditySettings) -> tuple[list[Level], list[Level]]:
-    """Return the modelled bids and asks around `close_ticks`, best first.
+def ladder_side(direction: int, close_ticks: int, quantum_value: float, settings: LiquiditySettings) -> Iterator[Level]:
+    """Yield the modelled asks if `direction` is 1, or the bids if it is -1, best first.
 
     `quantum_value` is one tick times one lot, in the quote currency. The best bid and ask are half the spread from the
     close, rounded outward. No level is below one tick, so a very low price has fewer bids than asks.
     """
-    bids, asks = (list(ladder_side(side, close_ticks, quantum_value, settings)) for side in (-1, 1))
-    return bids, asks
-
-
-def ladder_side(direction: int, close_ticks: int, quantum_value: float, settings: LiquiditySettings) -> Iterator[Level]:
-    """Yield the modelled asks if `direction` is 1, or the bids if it is -1, best first. See `ladder`."""
     half = close_ticks * settings.spread_bps / BPS / 2
     best_bid = int(close_ticks - half)
     best = best_bid if direction < 0 else max(math.ceil(close_ticks + half), best_bid + settings.spread_ticks_min)

@@ -1,7 +1,7 @@
 """Price-time-priority matching of one instrument, in integer ticks and lots. Pure: no I/O, no clock.
 
-Trades happen at the resting order's price. Orders of one owner never trade with each other; the self-trade prevention
-modes are named as in Binance Spot's selfTradePreventionMode.
+Trades happen at the resting order's price. Orders of one owner never trade with each other: the incoming order expires
+instead, as with Binance Spot's selfTradePreventionMode EXPIRE_TAKER.
 """
 
 from __future__ import annotations
@@ -16,14 +16,6 @@ from net.frozen import dataclass
 
 BUY = 1
 SELL = -1
-
-
-class SelfTradePrevention(StrEnum):
-    EXPIRE_TAKER = "EXPIRE_TAKER"
-    """The incoming order expires when it meets a resting order of the same owner."""
-    EXPIRE_MAKER = "EXPIRE_MAKER"
-    """The resting order expires, and the incoming order continues to match."""
-    EXPIRE_BOTH = "EXPIRE_BOTH"
 
 
 class Outcome(StrEnum):
@@ -57,8 +49,6 @@ class Match:
     outcome: Outcome
     leaves: int
     trades: tuple[BookTrade, ...]
-    prevented: tuple[int, ...] = ()
-    """Ids of the resting orders that self-trade prevention removed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,15 +78,13 @@ def match_quote(new: NewOrder, quote: tuple[int, int] | None, maker: int) -> Mat
     return Match(Outcome.FILLED, 0, (BookTrade(0, maker, price_ticks, new.quantity_lots, left_lots),))
 
 
+@dataclass(slots=True)
 class RestingOrder:
-    __slots__ = ("leaves", "order_id", "owner", "price", "side")
-
-    def __init__(self, order_id: int, owner: int, side: int, price: int, leaves: int) -> None:
-        self.order_id = order_id
-        self.owner = owner
-        self.side = side
-        self.price = price
-        self.leaves = leaves
+    order_id: int
+    owner: int
+    side: int
+    price: int
+    leaves: int
 
 
 class _BookSide:
@@ -137,27 +125,14 @@ class _BookSide:
 class OrderBook:
     """The order book of one instrument. The caller assigns order ids, which must be unique among resting orders."""
 
-    def __init__(self, prevention: SelfTradePrevention = SelfTradePrevention.EXPIRE_TAKER) -> None:
-        self._prevention = prevention
+    def __init__(self) -> None:
         self._sides = {BUY: _BookSide(BUY), SELL: _BookSide(SELL)}
         self._orders: dict[int, RestingOrder] = {}
-
-    def __len__(self) -> int:
-        return len(self._orders)
-
-    def best(self, side: int) -> int | None:
-        book_side = self._sides[side]
-        return book_side.prices[book_side.best_at] if book_side.prices else None
 
     def depth(self, side: int, levels: int) -> list[tuple[int, int]]:
         """Return up to `levels` levels of a side as (price in ticks, total lots), best first."""
         book_side = self._sides[side]
         return [(p, book_side.totals[p]) for p, _ in zip(book_side.from_best(), range(levels), strict=False)]
-
-    def queue(self, side: int, price: int) -> list[tuple[int, int, int]]:
-        """Return the orders at one price as (order id, owner, lots left), oldest first."""
-        level = self._sides[side].levels.get(price)
-        return [(order.order_id, order.owner, order.leaves) for order in level.values()] if level else []
 
     def cost(self, side: int, quantity: int, limit: int | None = None) -> tuple[int, int]:
         """Return the lots that an order could fill now and their value in lots times ticks. Ignores self-trades."""
@@ -190,10 +165,9 @@ class OrderBook:
         if time_in_force is TimeInForce.FOK and not (crosses and self._can_fill(owner, side, price, quantity)):
             return Match(Outcome.EXPIRED, quantity, ())
         trades: list[BookTrade] = []
-        prevented: list[int] = []
         leaves, stopped = quantity, False
         if crosses:
-            leaves, stopped = self._take(opposite, owner, side, price, quantity, trades, prevented)
+            leaves, stopped = self._take(opposite, owner, side, price, quantity, trades)
         if leaves == 0:
             outcome = Outcome.FILLED
         elif stopped:
@@ -203,7 +177,7 @@ class OrderBook:
         else:
             outcome = Outcome.RESTING
             self.rest(order_id, owner, side, price, leaves)
-        return Match(outcome, leaves, tuple(trades), tuple(prevented))
+        return Match(outcome, leaves, tuple(trades))
 
     def rest(self, order_id: int, owner: int, side: int, price: int, quantity: int) -> None:
         """Append an order to its price level without matching. The order must not cross, and its id must be new."""
@@ -216,14 +190,7 @@ class OrderBook:
         self._orders.clear()
 
     def _take(
-        self,
-        opposite: _BookSide,
-        owner: int,
-        side: int,
-        limit: int | None,
-        quantity: int,
-        trades: list[BookTrade],
-        prevented: list[int],
+        self, opposite: _BookSide, owner: int, side: int, limit: int | None, quantity: int, trades: list[BookTrade]
     ) -> tuple[int, bool]:
         """Match until filled or blocked. Return the lots left, and whether self-trade prevention ended the order."""
         while quantity and opposite.prices:
@@ -232,12 +199,7 @@ class OrderBook:
                 break
             maker = next(iter(opposite.levels[price].values()))
             if maker.owner == owner:
-                if self._prevention is not SelfTradePrevention.EXPIRE_TAKER:
-                    self._drop(maker, opposite)
-                    prevented.append(maker.order_id)
-                if self._prevention is not SelfTradePrevention.EXPIRE_MAKER:
-                    return quantity, True
-                continue
+                return quantity, True
             lots = min(quantity, maker.leaves)
             quantity -= lots
             if lots == maker.leaves:
@@ -256,12 +218,11 @@ class OrderBook:
             if limit is not None and (price - limit) * side > 0:
                 return False
             for maker in opposite.levels[price].values():
-                if maker.owner != owner:
-                    quantity -= maker.leaves
-                    if quantity <= 0:
-                        return True
-                elif self._prevention is not SelfTradePrevention.EXPIRE_MAKER:
+                if maker.owner == owner:
                     return False
+                quantity -= maker.leaves
+                if quantity <= 0:
+                    return True
         return False
 
     def _drop(self, order: RestingOrder, book_side: _BookSide) -> None:

@@ -97,6 +97,12 @@ class RateLimits:
         self._requests = [_Count(limit) for limit in settings.requests]
         self._orders = [_Count(limit) for limit in settings.orders]
         self._connections = [_Count(limit) for limit in settings.connections]
+        self._by_kind = {
+            "REQUEST_WEIGHT": self._weights,
+            "ORDERS": self._orders,
+            "RAW_REQUESTS": self._requests,
+            "CONNECTIONS": self._connections,
+        }
         self._refused, self._forgiven_ms = 0, 0
         self._bans = 0
         self.banned_until_ms = 0
@@ -106,27 +112,15 @@ class RateLimits:
 
     def counters(self, now_ms: int) -> dict[str, Any]:
         """Return each limit with its current and peak count, the refusals by kind, and the number of bans."""
-        kinds = {
-            "REQUEST_WEIGHT": self._weights,
-            "ORDERS": self._orders,
-            "RAW_REQUESTS": self._requests,
-            "CONNECTIONS": self._connections,
-        }
         rows = [
             count.limit.row(kind) | {"count": count.used(now_ms), "peak": count.peak}
-            for kind, counts in kinds.items()
+            for kind, counts in self._by_kind.items()
             for count in counts
         ]
         return {"rateLimits": rows, "refused": dict(self._refusals), "bans": self._bans}
 
     def rows(self) -> list[dict[str, Any]]:
-        kinds = (
-            ("REQUEST_WEIGHT", self.settings.weights),
-            ("ORDERS", self.settings.orders),
-            ("RAW_REQUESTS", self.settings.requests),
-            ("CONNECTIONS", self.settings.connections),
-        )
-        return [limit.row(kind) for kind, limits in kinds for limit in limits]
+        return [count.limit.row(kind) for kind, counts in self._by_kind.items() for count in counts]
 
     def request(self, weight: int, now_ms: int) -> None:
         """Count one request. Raises VenueReject with status 429 if it exceeds a limit, or 418 during a ban."""

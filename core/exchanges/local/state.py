@@ -60,10 +60,6 @@ class ExchangeState:
             raise rejects.no_such_order()
         return order
 
-    def orders_of(self, owner: int) -> list[VenueOrder]:
-        archived = self._archive.orders(owner) if self._archive is not None else []
-        return archived + [order for order in self._orders.values() if order.owner == owner]
-
     def page(self, owner: int, instrument: int, first: int | None, limit: int) -> list[VenueOrder]:
         """Return up to `limit` orders in one instrument, sorted by id: from `first`, or the newest if it is None."""
         found = [o for o in self._orders.values() if (o.owner, o.instrument) == (owner, instrument)]

@@ -45,7 +45,7 @@ from core.session.process.module_command import module_command
 from net.consensus.membership import all_voters
 from net.messages import Mode
 from net.transport.loopback import loopback
-from tests.bench.orders.order_book import EXPIRE_TAKER, match_messages
+from tests.bench.orders.order_book import match_messages
 from tests.bench.orders.streams import LADDER_TICKS, random_messages, run_plain
 from tests.bench.orders.venue import CLOSE_TICKS, INSTRUMENTS, SCALE, SPEC, keys_file
 
@@ -203,8 +203,8 @@ async def _latency_rows(latency_ms: float, rounds: int) -> list[Row]:
 async def _book_row(rounds: int) -> Row:
     """Compare the compiled matching engine's speed with the plain one's, after checking that their results agree."""
     messages, fees = random_messages(BOOK_MESSAGES, seed=1), FeeSchedule()
-    compiled = partial(match_messages, messages, LADDER_TICKS, EXPIRE_TAKER, fees.maker_ppm, fees.taker_ppm)
-    plain = partial(run_plain, messages, EXPIRE_TAKER, fees)
+    compiled = partial(match_messages, messages, LADDER_TICKS, fees.maker_ppm, fees.taker_ppm)
+    plain = partial(run_plain, messages, fees)
     if not all(np.array_equal(ours, theirs) for ours, theirs in zip(compiled(), plain(), strict=True)):
         raise DisagreementError("the two matching engines give different results, so their times cannot be compared")
     sides = {call: timed(call, per=BOOK_MESSAGES, clock=time.perf_counter) for call in (compiled, plain)}

@@ -19,8 +19,6 @@ MESSAGE_COLUMNS: Final = ("kind", "order_id", "owner", "side", "price", "quantit
 ORDER, CANCEL, REDUCE = 0, 1, 2
 """Message kinds: a new order, a cancel, and a reduction of an order's quantity that keeps its queue position."""
 GTC, IOC, FOK, POST_ONLY = 0, 1, 2, 3
-EXPIRE_TAKER, EXPIRE_MAKER, EXPIRE_BOTH = 0, 1, 2
-"""Self-trade prevention modes: which order expires when an order would match another of the same owner."""
 RESTING, FILLED, EXPIRED, WOULD_TAKE, SELF_TRADE, DONE, UNKNOWN = 0, 1, 2, 3, 4, 5, 6
 """Outcomes of a message; DONE and UNKNOWN apply to cancels and reductions."""
 BUY_SIDE, SELL_SIDE = 0, 1
@@ -42,9 +40,7 @@ class Matched(NamedTuple):
     price-time priority."""
 
 
-def match_messages(
-    messages: NDArray[np.int64], ladder_ticks: int, prevention: int, maker_ppm: int, taker_ppm: int
-) -> Matched:
+def match_messages(messages: NDArray[np.int64], ladder_ticks: int, maker_ppm: int, taker_ppm: int) -> Matched:
     """Match `messages` int64[m, 7] (`MESSAGE_COLUMNS`) against an empty book.
 
     Order ids are 0 to m - 1, each used once; side 1 buys, -1 sells; price 0 is a market order, others are 1 to
@@ -64,7 +60,7 @@ def match_messages(
     trades = np.zeros((max(16, count), 7), np.int64)
     outcomes = np.zeros((count, 2), np.int64)
     while True:
-        made, resting = _run(messages, ladder_ticks, prevention, maker_ppm, taker_ppm, trades, outcomes)
+        made, resting = _run(messages, ladder_ticks, maker_ppm, taker_ppm, trades, outcomes)
         if made <= len(trades):
             return Matched(trades[:made].copy(), outcomes, resting)
         trades = np.zeros((made, 7), np.int64)
@@ -119,7 +115,7 @@ def _reaches(s: int, facing: int, limit: int, ladder: int) -> bool:
 
 
 @njit(cache=True)
-def _can_fill(book: Any, own: int, s: int, limit: int, lots: int, prevention: int, ladder: int) -> bool:
+def _can_fill(book: Any, own: int, s: int, limit: int, lots: int, ladder: int) -> bool:
     head, _, _, following, _, owner, _, _, leaves, _, best = book
     facing, step = 1 - s, 1 if s == BUY_SIDE else -1
     p = best[facing]
@@ -130,7 +126,7 @@ def _can_fill(book: Any, own: int, s: int, limit: int, lots: int, prevention: in
                 lots -= leaves[slot]
                 if lots <= 0:
                     return True
-            elif prevention != EXPIRE_MAKER:
+            else:
                 return False
             slot = following[slot]
         p += step
@@ -144,7 +140,7 @@ def _fee(value: int, ppm: int) -> int:
 
 @njit(cache=True)
 def _submit(
-    book: Any, message: Any, at: int, prevention: int, ladder: int, ppm: tuple[int, int], trades: Any, made: int
+    book: Any, message: Any, at: int, ladder: int, ppm: tuple[int, int], trades: Any, made: int
 ) -> tuple[int, int, int]:
     """Match a new order, and return its outcome, its remaining lots and the total number of trades so far."""
     head, _, total, _, _, owner, _, _, leaves, _, best = book
@@ -154,16 +150,14 @@ def _submit(
     crosses = _reaches(s, best[facing], limit, ladder)
     if crosses and terms == POST_ONLY:
         return WOULD_TAKE, lots, made
-    if terms == FOK and not (crosses and _can_fill(book, own, s, limit, lots, prevention, ladder)):
+    if terms == FOK and not (crosses and _can_fill(book, own, s, limit, lots, ladder)):
         return EXPIRED, lots, made
     stopped = False
     while lots > 0 and not stopped and _reaches(s, best[facing], limit, ladder):
         p = best[facing]
         maker = head[facing, p]
         if owner[maker] == own:
-            if prevention != EXPIRE_TAKER:
-                _unlink(book, maker)
-            stopped = prevention != EXPIRE_MAKER
+            stopped = True
             continue
         part = min(lots, leaves[maker])
         if made < len(trades):
@@ -197,9 +191,7 @@ def _reduce(book: Any, slot: int, lots: int) -> tuple[int, int]:
 
 
 @njit(cache=True)
-def _run(
-    messages: Any, ladder: int, prevention: int, maker_ppm: int, taker_ppm: int, trades: Any, outcomes: Any
-) -> tuple[int, Any]:
+def _run(messages: Any, ladder: int, maker_ppm: int, taker_ppm: int, trades: Any, outcomes: Any) -> tuple[int, Any]:
     count = len(messages)
     book = (
         np.full((2, ladder), -1, np.int64),
@@ -218,7 +210,7 @@ def _run(
     for at in range(count):
         message = messages[at]
         if message[0] == ORDER:
-            outcome, left, made = _submit(book, message, at, prevention, ladder, (maker_ppm, taker_ppm), trades, made)
+            outcome, left, made = _submit(book, message, at, ladder, (maker_ppm, taker_ppm), trades, made)
         elif message[0] == CANCEL:
             outcome, left = UNKNOWN, 0
             if book[9][message[1]]:

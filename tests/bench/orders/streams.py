@@ -7,14 +7,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from core.exchanges.local.order_book import BUY, SELL, OrderBook, Outcome, SelfTradePrevention
+from core.exchanges.local.order_book import BUY, SELL, OrderBook, Outcome
 from core.exchanges.local.settings import FeeSchedule
 from core.model.orders import TimeInForce as T
 from tests.bench.orders import order_book as kernel
+from tests.support.venue.contents import queue_at
 
 LADDER_TICKS = 2_000
 TERMS = (T.GTC, T.IOC, T.FOK, T.POST_ONLY)
-PREVENTIONS = (SelfTradePrevention.EXPIRE_TAKER, SelfTradePrevention.EXPIRE_MAKER, SelfTradePrevention.EXPIRE_BOTH)
 OUTCOMES = {
     Outcome.RESTING: kernel.RESTING,
     Outcome.FILLED: kernel.FILLED,
@@ -48,9 +48,9 @@ def random_messages(count: int, seed: int, ladder_ticks: int = LADDER_TICKS, own
     return messages
 
 
-def run_plain(messages: NDArray[np.int64], prevention: int, fees: FeeSchedule) -> kernel.Matched:
+def run_plain(messages: NDArray[np.int64], fees: FeeSchedule) -> kernel.Matched:
     """Compute the result of `tests.bench.orders.order_book.match_messages` with the plain Python order book."""
-    book = OrderBook(PREVENTIONS[prevention])
+    book = OrderBook()
     trades: list[tuple[int, ...]] = []
     outcomes: list[tuple[int, int]] = []
     for at, (kind, order_id, owner, side, price, quantity, terms) in enumerate(messages.tolist()):
@@ -74,5 +74,5 @@ def _resting(book: OrderBook) -> NDArray[np.int64]:
     found: list[Any] = []
     for side in (BUY, SELL):
         for price, _ in book.depth(side, 1 << 30):
-            found += [(order_id, owner, side, price, lots) for order_id, owner, lots in book.queue(side, price)]
+            found += [(order_id, owner, side, price, lots) for order_id, owner, lots in queue_at(book, side, price)]
     return np.array(found, np.int64).reshape(-1, 5)

@@ -16,6 +16,7 @@ from core.exchanges.connectors.settings import GatewaySettings
 from core.exchanges.local.journal import TRADER
 from core.model.records import OrderState as S
 from tests.support.gateway.ccxt_offline import answer
+from tests.support.venue.contents import all_orders
 from tests.support.venue.session import make_connector, port_of, request, running_venue
 
 pytestmark = pytest.mark.slow
@@ -61,7 +62,7 @@ def test_a_stop_rests_until_it_is_cancelled_or_a_step_fills_it(tmp_path, protoco
             for order in (sale, purchase):
                 assert connector.refusal(order) is None
                 assert (await place(connector, order)).state is S.ACCEPTED
-            assert [order.trigger_ticks for order in venue.exchange.orders_of(TRADER)] == [9_500, 10_030]
+            assert [order.trigger_ticks for order in all_orders(venue.exchange, TRADER)] == [9_500, 10_030]
             assert {each.client_order_id for each in await connector.open_orders()} == {"ts-sale", "ts-purchase"}
             assert would_trigger((await place(connector, stop("ts-late", -1, 11_000))).message)
 

@@ -104,7 +104,7 @@ def test_watch_the_market(tmp_path: Path) -> None:
             trades = asyncio.ensure_future(exchange.watch_trades(SYMBOL))
             tickers = asyncio.ensure_future(exchange.watch_bids_asks([SYMBOL]))
             first = asyncio.ensure_future(exchange.watch_order_book(SYMBOL))
-            await until(lambda: len(venue.server.streams.followed) == 3)
+            await until(lambda: len(venue.server.streams._followed) == 3)
             for _ in range(3):
                 await exchange.create_order(SYMBOL, "market", "buy", 3)
                 await asyncio.sleep(0.05)

@@ -48,7 +48,7 @@ class ExchangeSide:
         return self._venue.api._status(request, TRADER, now_ms=0)["status"]
 
     def streams_quotes(self) -> bool:
-        return any(stream.kind == "bookTicker" for stream in self._venue.server.streams.followed)
+        return any(stream.kind == "bookTicker" for stream in self._venue.server.streams._followed)
 
     def catch_up(self) -> None:
         """Play the trades that are due, so that a leap in time cannot delay the stops that they trigger."""

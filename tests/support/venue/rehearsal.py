@@ -60,7 +60,7 @@ class Rehearsal:
 
     def _request(self, method: str, path: str, query: str) -> Any:
         request = RestRequest(method, f"/api/v3/{path}", query, {"x-mbx-apikey": self.keys.api_key}, b"")
-        status, body, self.headers = self.venue.rest._answer(request)
+        status, body, self.headers = self.venue.rest.answer(request)
         found = json.loads(body)
         self.message = found["msg"] if status != 200 else ""
         return found if status == 200 else found["code"]

@@ -100,8 +100,7 @@ class SpotApi:
         trades. Without `limits`, requests are not rate-limited.
         """
         self.exchange = exchange
-        self.answers = Answers(exchange.scale, exchange.settings)
-        self.answers.name_assets(exchange.assets.name)
+        self.answers = Answers(exchange)
         self.limits = limits
         self._arrived_ms: int | None = None
         self.histories = Histories(exchange, self.answers)
@@ -440,7 +439,7 @@ class SpotApi:
                 if not rules.is_removed and status in (None, "HALT" if name in halted else rules.status)
             ]
         captions = (*self._captions, *self.active_faults())
-        info = self.answers.exchange_info(now_ms, exchange.step, captions, halted, names, exchange.rules)
+        info = self.answers.exchange_info(now_ms, captions=captions, halted=halted, symbols=names)
         if not flag(params, "showPermissionSets", True):
             info["symbols"] = [row | {"permissionSets": []} for row in info["symbols"]]
         return info | ({} if self.limits is None else {"rateLimits": self.limits.rows()})

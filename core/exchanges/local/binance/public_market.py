@@ -39,7 +39,7 @@ class PublicMarket:
         self.exchange = exchange
         self.tape = tape
         self.lag_ms = history_lag_ms
-        self._answers = Answers(exchange.scale, exchange.settings)
+        self._answers = Answers(exchange)
         self.late_ms: dict[int, int] = {}
         """Injected delay of each instrument's klines, in streams and in responses."""
         self._breaks: dict[int, list[tuple[int, int]]] = {}

@@ -7,7 +7,7 @@ additions are `duplicate` in a response to order.place, and `step` in exchangeIn
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
@@ -16,17 +16,16 @@ import msgspec
 from core.exchanges.local.account import Account, VenueOrder
 from core.exchanges.local.assets import BNB_SHARE
 from core.exchanges.local.events import OrderAccepted, OrderEnded, OrderReplaced, OrderStatus, Traded, VenueEvent
-from core.exchanges.local.exchange import NOTIONAL_QUANTA_MAX, PRICE_TICKS_MAX, QUANTITY_LOTS_MAX, Happened
+from core.exchanges.local.exchange import NOTIONAL_QUANTA_MAX, PRICE_TICKS_MAX, QUANTITY_LOTS_MAX, Exchange, Happened
 from core.exchanges.local.instrument_rules import InstrumentRules
 from core.exchanges.local.liquidity import Level
 from core.exchanges.local.order_book import BUY
-from core.exchanges.local.settings import Commission, ExchangeSettings
+from core.exchanges.local.settings import Commission
 from core.model.orders import TimeInForce
-from core.model.scale import MarketScale
 
 _NO_LIQUIDITY: Final = "INSUFFICIENT_LIQUIDITY"
 _OUT_OF_RANGE: Final = "EXECUTION_RULE_PRICE_RANGE_EXCEEDED"
-_PREVENTION_NONE = "NONE"
+_SELF_TRADE_PREVENTION: Final = "EXPIRE_TAKER"
 _NO_RATES: Final = dict.fromkeys(("maker", "taker", "buyer", "seller"), "0.00000000")
 _EVERY_PERMISSION: Final = "every permission"
 _PERMISSIONS: Final = msgspec.json.encode([["SPOT", "MARGIN", *(f"TRD_GRP_{number:03d}" for number in range(2, 320))]])
@@ -69,14 +68,11 @@ def _working_time(order: VenueOrder) -> int:
 class Answers:
     """Builds the API's results and events for one market."""
 
-    def __init__(self, scale: MarketScale, settings: ExchangeSettings) -> None:
-        self.scale = scale
-        self._settings = settings
-        self._asset: Callable[[int], str] = scale.instruments.__getitem__
-
-    def name_assets(self, asset: Callable[[int], str]) -> None:
-        """Set the function that names base assets, normally `Assets.name`. By default they are named by symbol."""
-        self._asset = asset
+    def __init__(self, exchange: Exchange) -> None:
+        self.scale = exchange.scale
+        self._exchange = exchange
+        self._settings = exchange.settings
+        self._asset = exchange.assets.name
 
     def _time_in_force(self, order: VenueOrder) -> str:
         is_market = self._settings.as_documented and not order.price_ticks
@@ -101,7 +97,7 @@ class Answers:
             "timeInForce": self._time_in_force(order),
             "type": order_type(order),
             "side": "BUY" if order.side == BUY else "SELL",
-            "selfTradePreventionMode": str(self._settings.self_trade_prevention),
+            "selfTradePreventionMode": _SELF_TRADE_PREVENTION,
         }
         if order.trigger_ticks:
             fields["stopPrice"] = self._stop_price(order)
@@ -255,7 +251,7 @@ class Answers:
             found.append((self._asset(at), free, lot.text(locked)))
         return found
 
-    def account(self, account: Account, now_ms: int, omit_zero: bool = True) -> dict[str, Any]:
+    def account(self, account: Account, now_ms: int, omit_zero: bool) -> dict[str, Any]:
         settings = self._settings
         everything = [*range(len(account.base)), *(at for at in account.extra_e8 if at == len(account.base))]
         held = [at for at in everything if at in account.extra_e8 or account.base[at] or account.locked_base(at)]
@@ -284,20 +280,11 @@ class Answers:
         }
 
     def exchange_info(
-        self,
-        now_ms: int,
-        step: int,
-        captions: Sequence[str],
-        halted: Collection[str] = (),
-        symbols: Sequence[str] | None = None,
-        rules: Sequence[InstrumentRules] = (),
+        self, now_ms: int, *, captions: Sequence[str], halted: Collection[str], symbols: Sequence[str]
     ) -> dict[str, Any]:
-        """Return the result of exchangeInfo for `symbols` (default: all). `halted` names the halted symbols.
-
-        `rules` has the current status and filters of each instrument, and defaults to the initial ones.
-        """
+        """Return the result of exchangeInfo for `symbols`. `halted` names the halted symbols."""
         scale = self.scale
-        rules = rules or [self._settings.initial_rules(lots) for lots in scale.order_lots]
+        rules = self._exchange.rules
         more = self._documented() if self._settings.as_documented else {}
         rows = [
             {
@@ -312,11 +299,11 @@ class Answers:
                 "permissionSets": [["SPOT"]],
                 "orderTypes": _order_types(rules[scale.index[name]]),
                 "isSpotTradingAllowed": True,
-                "defaultSelfTradePreventionMode": str(self._settings.self_trade_prevention),
+                "defaultSelfTradePreventionMode": _SELF_TRADE_PREVENTION,
                 "filters": self._filters(scale.index[name], rules[scale.index[name]]),
             }
             | more
-            for name in (scale.instruments if symbols is None else symbols)
+            for name in symbols
         ]
         return {
             "timezone": "UTC",
@@ -325,7 +312,7 @@ class Answers:
             "exchangeFilters": [],
             "symbols": rows,
             "captions": list(captions),
-        } | ({} if self._settings.as_documented else {"step": step})
+        } | ({} if self._settings.as_documented else {"step": self._exchange.step})
 
     def _filters(self, instrument: int, rules: InstrumentRules) -> list[dict[str, Any]]:
         scale, settings = self.scale, self._settings
@@ -358,15 +345,14 @@ class Answers:
         ]
         if rules.stop_orders_max:
             filters.append({"filterType": "MAX_NUM_ALGO_ORDERS", "maxNumAlgoOrders": rules.stop_orders_max})
-        if settings.as_documented:
-            filters.append({"filterType": "MAX_NUM_ORDER_AMENDS", "maxNumOrderAmends": settings.amendments_max})
-        if not settings.as_documented and not settings.market_lots_max:
+        if not settings.as_documented:
             return filters
+        filters.append({"filterType": "MAX_NUM_ORDER_AMENDS", "maxNumOrderAmends": settings.amendments_max})
         filters.append(
             {
                 "filterType": "MARKET_LOT_SIZE",
                 "minQty": "0.00000000",
-                "maxQty": lot.text(settings.market_lots_max or lots_max),
+                "maxQty": lot.text(lots_max),
                 "stepSize": "0.00000000",
             }
         )
@@ -388,7 +374,7 @@ class Answers:
             "quoteOrderQtyMarketAllowed": True,
             "amendAllowed": True,
             "permissionSets": _EVERY_PERMISSION,
-            "allowedSelfTradePreventionModes": [str(self._settings.self_trade_prevention)],
+            "allowedSelfTradePreventionModes": [_SELF_TRADE_PREVENTION],
         }
 
     def execution_report(self, happened: Happened) -> dict[str, Any] | None:
@@ -418,7 +404,7 @@ class Answers:
             "C": order.client_order_id if cancel_id else "",
             "x": kind,
             "X": str(order.status),
-            "r": _PREVENTION_NONE,
+            "r": "NONE",
             "i": order.order_id,
             "l": lot.text(trade.quantity_lots if trade else 0),
             "z": lot.text(order.executed_lots),
@@ -436,7 +422,7 @@ class Answers:
             "Y": scale.quantum.text(trade.quantity_lots * trade.price_ticks if trade else 0),
             "Q": "0",
             "W": order.working_ms,
-            "V": str(self._settings.self_trade_prevention),
+            "V": _SELF_TRADE_PREVENTION,
         }
         if reason := self._expiry_reason(order):
             report["eR"] = reason

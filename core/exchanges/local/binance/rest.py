@@ -127,14 +127,11 @@ class RestServer:
         fate = self._faults.fate()
         if not fate.acts:
             return fate
-        answer = self._answer(request)
+        answer = self.answer(request)
         return answer if fate.answers else fate
 
-    def answer(self, request: RestRequest) -> tuple[int, bytes]:
-        """Return the status and JSON body of the response. Never raises, whatever the client sends."""
-        return self._answer(request)[:2]
-
-    def _answer(self, request: RestRequest) -> HttpAnswer:
+    def answer(self, request: RestRequest) -> HttpAnswer:
+        """Return the response to a request. Never raises, whatever the client sends."""
         self._api.times.request()
         now_ms, method = self._clock_ms(), _method(request)
         answer: HttpAnswer

@@ -27,7 +27,6 @@ STREAMS_PATH: Final = "/ws"
 """Path for market streams. A stream's name may follow, as in `/ws/btcusdt@trade`."""
 COMBINED_PATH: Final = "/stream"
 """Path for combined market streams, which wrap each event with the name of its stream."""
-CONNECTIONS_MAX: Final = ConnectionRules().connections_max
 ENGINE_TIMEOUT_S: Final = 10.0
 """An order that an injected fault delays for longer than this gets a timeout response."""
 

@@ -108,10 +108,6 @@ class MarketStreams:
         """The klines that are about to close, encoded early: (end, the tape's revision, kline)."""
         self._beaten_ms = 0
 
-    @property
-    def followed(self) -> frozenset[Stream]:
-        return frozenset(self._followed)
-
     # Connections
 
     def opened(self, subscriber: Subscriber, path: str, query: str) -> None:
@@ -190,7 +186,9 @@ class MarketStreams:
     def announce_shutdown(self, now_ms: int) -> None:
         event = {"e": "serverShutdown", "E": now_ms}
         for subscriber, listener in self._listeners.items():
-            subscriber.send(_json({"stream": "!serverShutdown", "data": event} if listener.combined else event))
+            subscriber.send(
+                msgspec.json.encode({"stream": "!serverShutdown", "data": event} if listener.combined else event)
+            )
 
     # Names
 
@@ -330,7 +328,7 @@ class MarketStreams:
         self._last[stream] = opening
         is_near = not is_prepared and end - known_ms <= _PREPARE_MS and opening >= market.tape.began_ms(at)
         if is_near and market.break_around(at, opening, end) is None:
-            kline = msgspec.Raw(_json(market.stream_kline(at, interval, opening, end, end)))
+            kline = msgspec.Raw(msgspec.json.encode(market.stream_kline(at, interval, opening, end, end)))
             self._prepared[stream] = end, market.tape.revisions[at], kline
         is_due = interval != "1s" and now_ms // stream.every_ms != self._beaten_ms // stream.every_ms
         if is_due and opening <= known_ms and market.break_around(at, known_ms, known_ms + 1) is None:
@@ -395,10 +393,10 @@ class MarketStreams:
         followers = self._followed.get(stream)
         if not followers:
             return
-        data, wrapped_name, wrapped = _json(told), "", b""
+        data, wrapped_name, wrapped = msgspec.json.encode(told), "", b""
         for subscriber, name in followers.items():
             if name != wrapped_name:
-                wrapped_name, wrapped = name, b'{"stream":%b,"data":%b}' % (_json(name), data)
+                wrapped_name, wrapped = name, b'{"stream":%b,"data":%b}' % (msgspec.json.encode(name), data)
             subscriber.send(wrapped if self._listeners[subscriber].combined else data)
 
 
@@ -475,7 +473,3 @@ def _property(listener: _Listener, method: str, params: list[Any]) -> bool | Non
         raise _Refusal(1, "Invalid value type: expected Boolean")
     listener.combined = params[1]
     return None
-
-
-def _json(value: Any) -> bytes:
-    return msgspec.json.encode(value)

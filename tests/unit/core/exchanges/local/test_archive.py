@@ -24,6 +24,7 @@ from core.exchanges.local.rejects import VenueReject
 from core.exchanges.local.settings import ExchangeSettings, VenueSettings
 from core.model.orders import TimeInForce as T
 from core.model.scale import MarketScale
+from tests.support.venue.contents import all_orders, queue_at
 
 OWNERS = (1, 2)
 SYMBOLS = ("AAA", "BBB")
@@ -110,7 +111,7 @@ def everything(exchange: Exchange) -> list[object]:
     """Every answer that an exchange has to give about what was."""
     found: list[object] = [exchange.step, exchange.closes, exchange.events_total]
     for owner in exchange.accounts:
-        account, orders = exchange.accounts[owner], sorted(exchange.orders_of(owner), key=lambda o: o.order_id)
+        account, orders = exchange.accounts[owner], sorted(all_orders(exchange, owner), key=lambda o: o.order_id)
         found += [account.cash, account.base, exchange.open_orders(owner), account.locked_cash(RULES), orders]
         found += [exchange.order(owner, order.order_id, None) for order in orders]
         found += [exchange.order(owner, None, order.client_order_id) for order in orders]
@@ -128,7 +129,7 @@ def everything(exchange: Exchange) -> list[object]:
 
 
 def queues(exchange: Exchange) -> list[list[tuple[int, int, int]]]:
-    return [exchange._books[0].queue(side, price) for side in (BUY, SELL) for price in range(9_900, 10_100)]
+    return [queue_at(exchange._books[0], side, price) for side in (BUY, SELL) for price in range(9_900, 10_100)]
 
 
 @pytest.mark.slow
@@ -158,7 +159,7 @@ def test_an_order_that_memory_forgot_is_still_never_taken_twice(tmp_path: Path) 
     files = Files(tmp_path)
     exchange = files.recover()
     trade_a_while(files, random.Random(1), 200)
-    first = min((o for o in exchange.orders_of(1) if not o.is_open), key=lambda order: order.order_id)
+    first = min((o for o in all_orders(exchange, 1) if not o.is_open), key=lambda order: order.order_id)
     assert first.order_id not in exchange._orders
     assert (1, first.client_order_id) not in exchange._by_client
     terms = (first.instrument, first.side, first.price_ticks, first.quantity_lots, T(first.time_in_force))
@@ -313,11 +314,11 @@ def test_the_venue_makes_checkpoints_behind_its_answers_and_comes_back_from_them
             kept = len(venue.exchange._orders)
             await asyncio.sleep(0)
         assert kept < EVENTS_BETWEEN // 2
-        ours = [astuple(order) for order in venue.exchange.orders_of(TRADER)]
+        ours = [astuple(order) for order in all_orders(venue.exchange, TRADER)]
         assert len(ours) == EVENTS_BETWEEN
         await venue.stop()
         again = Venue(settings, SCALE, StillPrices())
-        assert [astuple(order) for order in again.exchange.orders_of(TRADER)] == ours
+        assert [astuple(order) for order in all_orders(again.exchange, TRADER)] == ours
         assert len(again.exchange._orders) < EVENTS_BETWEEN // 2
         await again.stop()
 
@@ -342,7 +343,7 @@ def test_a_venue_whose_archive_cannot_be_written_ends(tmp_path: Path) -> None:
 
     asyncio.run(work())
     again = Venue(settings, SCALE, StillPrices())
-    assert len(again.exchange.orders_of(TRADER)) == EVENTS_BETWEEN // 2 + 1
+    assert len(all_orders(again.exchange, TRADER)) == EVENTS_BETWEEN // 2 + 1
     asyncio.run(again.stop())
 
 
@@ -369,12 +370,12 @@ def test_a_damaged_archive_ends_the_venue_and_is_made_anew_at_the_next_start(tmp
         again = Venue(settings, SCALE, StillPrices())
         await again.start()
         with pytest.raises(JournalError, match="will be rebuilt from the journal"):
-            again.exchange.orders_of(TRADER)
+            all_orders(again.exchange, TRADER)
         with pytest.raises(JournalError, match="will be rebuilt from the journal"):
             await asyncio.wait_for(again.serve_until(asyncio.Event()), 5)
         await again.stop()
 
     asyncio.run(work())
     healed = Venue(settings, SCALE, StillPrices())
-    assert len(healed.exchange.orders_of(TRADER)) == EVENTS_BETWEEN
+    assert len(all_orders(healed.exchange, TRADER)) == EVENTS_BETWEEN
     asyncio.run(healed.stop())

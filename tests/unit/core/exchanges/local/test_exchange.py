@@ -12,12 +12,13 @@ import pytest
 from core.exchanges.local.account import VenueOrder
 from core.exchanges.local.events import OrderReplaced, OrderStatus, VenueEvent
 from core.exchanges.local.exchange import Exchange
-from core.exchanges.local.liquidity import LiquiditySettings, ladder
+from core.exchanges.local.liquidity import LiquiditySettings
 from core.exchanges.local.order_book import BUY, SELL, NewOrder
 from core.exchanges.local.rejects import VenueReject
 from core.exchanges.local.settings import AccountKind, ExchangeSettings, FeeSchedule, Halt
 from core.model.orders import TimeInForce as T
 from core.model.scale import MarketScale
+from tests.support.venue.contents import ladder, queue_at, restore
 
 ME = 1
 SCALE = MarketScale.of(["AAA", "BBB"], "0.01", "1")
@@ -225,7 +226,7 @@ def test_an_account_that_has_traded_may_order_what_one_with_the_same_holdings_ma
         venue.place(ME, new(name, side, price, lots, terms, instrument), step)
         events += drain(venue)
         again = Exchange(SCALE, rules)
-        again.restore(events)
+        restore(again, events)
         for which in (0, 1):
             found = [most_lots(each, which) for each in (venue, again)]
             assert found[0] == found[1]
@@ -340,7 +341,7 @@ def test_events_are_numbered_and_bring_everything_back() -> None:
     assert [event.number for event in events] == list(range(1, len(events) + 1))
 
     back = Exchange(SCALE, RULES)
-    back.restore(events)
+    restore(back, events)
     assert snapshot(back) == snapshot(venue)
     assert back.take_happened() == []
     again, duplicate = back.place(ME, new("filled"), 4)
@@ -375,14 +376,14 @@ def test_a_reduced_order_keeps_its_place() -> None:
     two_resting(venue)
     order = venue.reduce(venue.order(ME, None, "mine"), "mine-2", 4, 2)
     assert (order.client_order_id, order.price_ticks, order.quantity_lots) == ("mine-2", 9_990, 4)
-    queue = [name for name, _, _ in venue._books[0].queue(BUY, 9_990)]
+    queue = [name for name, _, _ in queue_at(venue._books[0], BUY, 9_990)]
     mine, theirs = order.order_id, venue.order(OTHER, None, "theirs").order_id
     assert queue == [mine, theirs]
     with pytest.raises(VenueReject, match="-2013"):
         venue.order(ME, None, "nobody")
     restored = Exchange(SCALE, RULES)
     restored.restore(drain(venue))
-    assert [name for name, _, _ in restored._books[0].queue(BUY, 9_990)] == queue
+    assert [name for name, _, _ in queue_at(restored._books[0], BUY, 9_990)] == queue
     assert restored.open_orders(ME) == venue.open_orders(ME)
     assert restored.accounts[ME].locked_cash(RULES) == venue.accounts[ME].locked_cash(RULES)
 
@@ -413,7 +414,7 @@ def test_a_journal_that_replaced_by_what_was_executed_already_comes_back() -> No
     events, depth = partly_filled()
     events.append(OrderReplaced(events[-1].number + 1, 3, 1, "mine-2", 10_099, depth - 1, False))
     venue = Exchange(SCALE, RULES)
-    venue.restore(events)
+    restore(venue, events)
     assert venue.order(ME, None, "mine-2").status is OrderStatus.FILLED
     assert venue.open_orders(ME) == []
     assert venue.accounts[ME].locked_cash(RULES) == 0

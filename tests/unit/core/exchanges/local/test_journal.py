@@ -37,7 +37,7 @@ def write(path: Path) -> bytes:
 def test_events_come_back_equal(tmp_path: Path) -> None:
     write(tmp_path / "j")
     assert list(read_events(tmp_path / "j")) == EVENTS
-    journal = VenueJournal(tmp_path / "j", sync=True)
+    journal = VenueJournal(tmp_path / "j")
     assert recovered(journal) == EVENTS
     journal.append([AccountOpened(6, 13, 2, 5)])
     journal.close()
@@ -67,7 +67,6 @@ def test_a_tail_of_zeros_is_cut(tmp_path: Path) -> None:
     path.write_bytes(data + bytes(100))
     journal = VenueJournal(path)
     assert recovered(journal) == EVENTS
-    assert journal.cut_bytes == 100
     journal.close()
     assert path.read_bytes() == data
 

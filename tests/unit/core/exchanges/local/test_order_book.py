@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from core.exchanges.local.order_book import BUY, SELL, OrderBook, Outcome, SelfTradePrevention
+from core.exchanges.local.order_book import BUY, SELL, OrderBook, Outcome
 from core.model.orders import TimeInForce as T
+from tests.support.venue.contents import best_price, queue_at
 
 ME, YOU, THEM = 1, 2, 3
 
 
-def book_with_asks(*asks: tuple[int, int, int, int], prevention: SelfTradePrevention | None = None) -> OrderBook:
+def book_with_asks(*asks: tuple[int, int, int, int]) -> OrderBook:
     """Asks as (order id, owner, price, lots)."""
-    book = OrderBook(prevention or SelfTradePrevention.EXPIRE_TAKER)
+    book = OrderBook()
     for order_id, owner, price, lots in asks:
         assert book.submit(order_id, owner, SELL, price, lots, T.GTC).outcome is Outcome.RESTING
     return book
@@ -28,7 +29,7 @@ def test_better_price_first_then_earlier_order() -> None:
     ]
     assert match.outcome is Outcome.FILLED
     assert book.depth(SELL, 10) == [(101, 3)]
-    assert book.queue(SELL, 101) == [(1, YOU, 3)]
+    assert queue_at(book, SELL, 101) == [(1, YOU, 3)]
 
 
 def test_a_partly_filled_maker_keeps_its_place() -> None:
@@ -42,15 +43,15 @@ def test_gtc_rests_with_what_is_left() -> None:
     book = book_with_asks((1, YOU, 100, 5))
     match = book.submit(9, ME, BUY, 100, 8, T.GTC)
     assert (match.outcome, match.leaves) == (Outcome.RESTING, 3)
-    assert book.best(BUY) == 100
-    assert book.best(SELL) is None
+    assert best_price(book, BUY) == 100
+    assert best_price(book, SELL) is None
 
 
 def test_ioc_lets_the_rest_expire() -> None:
     book = book_with_asks((1, YOU, 100, 5))
     match = book.submit(9, ME, BUY, 100, 8, T.IOC)
     assert (match.outcome, match.leaves, len(match.trades)) == (Outcome.EXPIRED, 3, 1)
-    assert len(book) == 0
+    assert len(book._orders) == 0
 
 
 def test_fok_fills_whole_or_leaves_the_book_alone() -> None:
@@ -83,27 +84,12 @@ def test_sell_side_mirrors_buy_side() -> None:
     assert [(t.maker_order_id, t.price_ticks, t.quantity_lots) for t in match.trades] == [(2, 100, 5), (1, 99, 2)]
 
 
-@pytest.mark.parametrize(
-    ("prevention", "outcome", "trades", "prevented", "left"),
-    [
-        (SelfTradePrevention.EXPIRE_TAKER, Outcome.SELF_TRADE, [1], (), [(100, 5), (101, 5)]),
-        (SelfTradePrevention.EXPIRE_MAKER, Outcome.FILLED, [1, 3], (2,), [(101, 2)]),
-        (SelfTradePrevention.EXPIRE_BOTH, Outcome.SELF_TRADE, [1], (2,), [(101, 5)]),
-    ],
-)
-def test_self_trade_prevention(
-    prevention: SelfTradePrevention,
-    outcome: Outcome,
-    trades: list[int],
-    prevented: tuple[int, ...],
-    left: list[tuple[int, int]],
-) -> None:
-    book = book_with_asks((1, YOU, 100, 5), (2, ME, 100, 5), (3, YOU, 101, 5), prevention=prevention)
+def test_an_order_expires_when_it_meets_one_of_its_owner() -> None:
+    book = book_with_asks((1, YOU, 100, 5), (2, ME, 100, 5), (3, YOU, 101, 5))
     match = book.submit(9, ME, BUY, 101, 8, T.GTC)
-    assert match.outcome is outcome
-    assert [t.maker_order_id for t in match.trades] == trades
-    assert match.prevented == prevented
-    assert book.depth(SELL, 10) == left
+    assert match.outcome is Outcome.SELF_TRADE
+    assert [t.maker_order_id for t in match.trades] == [1]
+    assert book.depth(SELL, 10) == [(100, 5), (101, 5)]
 
 
 def test_fok_counts_only_what_self_trade_prevention_lets_it_take() -> None:
@@ -118,7 +104,7 @@ def test_cancel_returns_what_was_left_once() -> None:
     assert book.cancel(1) is None
     assert book.depth(SELL, 10) == [(100, 3)]
     assert book.cancel(2) == 3
-    assert book.best(SELL) is None
+    assert best_price(book, SELL) is None
 
 
 def test_cost_walks_the_other_side() -> None:

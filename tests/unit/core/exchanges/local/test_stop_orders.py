@@ -362,11 +362,6 @@ def test_a_stop_survives_restarts_and_fills_once(tmp_path: Path, has_checkpoint:
     assert journalled_fills(venue) == [(2, 9_499, 10, 95)]
 
 
-def test_the_largest_market_order_also_limits_a_stop(tmp_path: Path) -> None:
-    with replaying(tmp_path, FLAT, market_lots_max=9) as venue, pytest.raises(VenueReject, match="MARKET_LOT_SIZE"):
-        place(venue)
-
-
 def test_a_paper_venue_offers_no_stop_orders(tmp_path: Path) -> None:
     fees = SimpleNamespace(maker_ppm=0, taker_ppm=0)
     assert _paper(VenueSettings(tmp_path, tmp_path), Settings(), fees).exchange.stop_orders_max == 0

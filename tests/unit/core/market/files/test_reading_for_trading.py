@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from core.commands.backtest.period import Period, choose_period, time_text
-from core.exchanges.local.liquidity import LiquiditySettings, ladder
+from core.exchanges.local.liquidity import LiquiditySettings
 from core.market.events import MarketData
 from core.market.load import load_market
 from core.model.instrument_state import Cause
@@ -20,6 +20,7 @@ from core.model.market.errors import MarketDataError
 from core.session.settings import load_settings
 from core.session.store import create_session
 from core.session.store.market import market_data
+from tests.support.venue.contents import ladder
 
 pytestmark = pytest.mark.slow
 

@@ -68,7 +68,7 @@ class Market:
             query += f"{'&' if query else ''}timestamp={self.now_ms}"
             query += "&signature=" + hmac.digest(b"secret", (query + body).encode(), "sha256").hex().upper()
         request = RestRequest(method, f"/api/v3/{path}", query, {"x-mbx-apikey": "key"}, body.encode())
-        status, answer, self.headers = self.server._answer(request)
+        status, answer, self.headers = self.server.answer(request)
         found = json.loads(answer)
         return found if status == 200 else (status, found["code"])
 

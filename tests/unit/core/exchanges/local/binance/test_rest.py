@@ -91,7 +91,7 @@ def call(server: RestServer, method: str, path: str, query: str = "", key: str =
     request = RestRequest(
         method, path, "" if in_body else query, {"x-mbx-apikey": key}, query.encode() if in_body else b""
     )
-    status, body = server.answer(request)
+    status, body, _ = server.answer(request)
     return status, json.loads(body)
 
 

@@ -31,7 +31,7 @@ def made() -> tuple[Exchange, MarketStreams]:
     exchange.open_account(1, 10**10, 0)
     exchange.advance(0, [10_000, 20_000], 0)
     exchange.take_happened()
-    return exchange, MarketStreams(exchange, Answers(scale, exchange.settings), lambda: 1)
+    return exchange, MarketStreams(exchange, Answers(exchange), lambda: 1)
 
 
 def ask(streams: MarketStreams, listener: Listener, method: str, *names: str) -> dict[str, Any]:
@@ -51,7 +51,7 @@ def test_a_symbol_with_a_stroke_has_streams_without_it() -> None:
     """Strokes part the names of a connection's streams."""
     scale = MarketScale.of(["BTC/USD"], "0.01", "1")
     exchange = Exchange(scale, ExchangeSettings())
-    streams, listener = MarketStreams(exchange, Answers(scale, exchange.settings), lambda: 1), Listener()
+    streams, listener = MarketStreams(exchange, Answers(exchange), lambda: 1), Listener()
     streams.opened(listener, "/stream", "streams=btcusd@bookTicker/btcusd@trade")
     exchange.advance(0, [10_000], 0)
     publish(exchange, streams)
