@@ -25,7 +25,6 @@ from core.model.records import OrderState
 class PaperConnector:
     """Implements `Connector`; each method's contract stands there."""
 
-    captions: tuple[str, ...] = ("paper: orders are filled at their limit",)
     replays = False
 
     def __init__(self, cash_quanta: int, instruments: int) -> None:

@@ -80,13 +80,10 @@ class GatewaySettings:
             "answer_timeout_ms",
             "heartbeat_ms",
             "rules_interval_s",
+            "connection_lifetime_s",
         ):
             if not getattr(self, name) > 0:
                 raise ValueError(f"gateway: {name} = {getattr(self, name)}; must be a positive number")
-        if not self.connection_lifetime_s > 0:
-            raise ValueError(
-                f"gateway: connection_lifetime_s = {self.connection_lifetime_s}; must be a positive number"
-            )
         if not 0 < self.recv_window_ms <= 60_000:
             raise ValueError(f"gateway: recv_window_ms = {self.recv_window_ms}; must be 1 to 60,000")
         if not self.reconcile_interval_s >= 0:

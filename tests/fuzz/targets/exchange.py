@@ -83,7 +83,7 @@ async def _gateway(start: Callable[[BinanceConnector], Any] | None, lines: list[
     connection: Any = _Connection()
     wire = BinanceWire(settings, client.budget, client.clock_ms, client)
     wire.opened(connection)
-    wire._connection, client._wire, client._credentials, connector._handler = connection, wire, keys, gateway
+    wire._connection, client.wire, client._credentials, connector._handler = connection, wire, keys, gateway
     client._renew = lambda: None  # type: ignore[method-assign]
     connector._read_market({row["symbol"]: row for row in _INFO["symbols"]})
     query = None if start is None else asyncio.ensure_future(start(connector))
@@ -221,7 +221,7 @@ _SCENARIOS: list[tuple[Any, Callable[..., Any] | None, list[Any]]] = [
     (_gateway, lambda it: it.depth(0, 5), [_ok(_BOOK)]),
     (_gateway, lambda it: it._check_market(), [_ok(_INFO)]),
     (_gateway, lambda it: it._average("BTCUSDT"), [_ok({"price": "100.00"})]),
-    (_gateway, lambda it: it._client._read_clock(it._client._wire), [_ok({"serverTime": _MS})]),
+    (_gateway, lambda it: it._client._read_clock(it._client.wire), [_ok({"serverTime": _MS})]),
     (_gateway, lambda it: it.cannot_arrive(0), [_ok({"serverTime": _MS})]),
     (_gateway, lambda it: it.advance(4), [_ok({"step": 4})]),
     (_binance_market, lambda it, _: it.listings(["BTCUSDT"]), [_INFO]),

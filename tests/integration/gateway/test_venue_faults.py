@@ -203,7 +203,7 @@ def abandon(trader: Trader) -> None:
     gateway = trader.gateway
     assert gateway._link._task is not None
     gateway._link._task.cancel()
-    wire = trader.connector._client._wire
+    wire = trader.connector._client.wire
     trader.connector._handler = None
     wire._pending.clear()
     wire._connection.abort("killed")
@@ -243,7 +243,7 @@ def test_a_venue_that_drops_refuses_and_cuts_by_setting(tmp_path: Path) -> None:
             async with running_gateway(tmp_path, port, **patience) as trader:
                 for index in range(1, 26):
                     await ask(trader, index)
-                captions = trader.connector.captions
+                captions = venue.api.public("exchangeInfo", {}, now_ms=0)["captions"]
                 venue.faults.injection = replace(venue.faults.injection, drop_rate=0.0, disconnect_rate=0.0)
                 await trader.settled()
             assert "venue drops 3.0% (injected)" in captions

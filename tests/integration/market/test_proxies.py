@@ -14,7 +14,7 @@ import uvloop
 
 from core.exchanges.connectors.binance.connector import BinanceConnector
 from core.exchanges.connectors.ccxt.exchange import CcxtVenue, new_exchange, said
-from core.exchanges.connectors.connector import Dialer
+from core.exchanges.connectors.connector import open_socket
 from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live.binance import BinanceMarket
 from core.market.live.source import SourceError
@@ -97,11 +97,8 @@ def test_tls_reaches_the_exchange_through_a_tls_proxy(tmp_path: Path, monkeypatc
             assert set(proxy.requests) == {f"CONNECT localhost:{there.port}"}
             with pytest.raises(SourceError, match="certificate verify failed"):
                 await read_market(there, f"https://127.0.0.1:{there.port}")
-            connected = asyncio.Event()
-            protocol = type("Client", (asyncio.Protocol,), {"connection_made": lambda *_: connected.set()})
-            dialer = Dialer(lambda: (OTHER_HOST, there.port), 30_000, True)
             with pytest.raises(OSError, match="certificate verify failed"):
-                await dialer.open(lambda host, port: protocol(), connected.wait, lambda: asyncio.sleep(0))
+                await open_socket(asyncio.Protocol(), OTHER_HOST, there.port, tls=True)
 
     run(work())
 

@@ -14,10 +14,9 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from core.exchanges.connectors.binance.connection import BANNED, TOO_MANY, BinanceWire, Reply
-from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError, Dialer, NoAnswer, reading
+from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError, NoAnswer, open_socket, reading
 from core.exchanges.connectors.settings import GatewaySettings
 from core.exchanges.protocols.api_path import PATH
-from core.exchanges.protocols.websocket import WebSocketConnection
 from core.market.live.budget.address_budget import AddressBudget
 from core.market.live.budget.counters import SharedCounters
 from core.market.live.budget.names import exchange_at
@@ -71,7 +70,7 @@ class BinanceClient:
         An OSError or RuntimeError from them means that the venue is not available yet. `has_limits` is True for an
         outside venue, which has rate limits.
         """
-        self._dialer = Dialer(endpoint, settings.connect_timeout_ms, tls)
+        self._tls = tls
         self._endpoint = endpoint
         self._path = path
         self._read_credentials = credentials
@@ -84,7 +83,7 @@ class BinanceClient:
         """The rate-limit usage of all processes on this host, attached to the venue's counters at the first connect.
         Orders and cancels are never delayed by this budget."""
         self._is_shared = False
-        self._wire: BinanceWire | None = None
+        self.wire: BinanceWire | None = None
         self._is_connected = False
         self._renewal: asyncio.TimerHandle | None = None
         self._renewing: asyncio.Task[None] | None = None
@@ -92,10 +91,6 @@ class BinanceClient:
         """The exchange's clock minus ours, measured at the last connect."""
         self.clock_error_ms = 0.0
         """The uncertainty of `clock_skew_ms`: half the round trip."""
-
-    @property
-    def wire(self) -> BinanceWire | None:
-        return self._wire
 
     def clock_ms(self) -> int:
         """Return the estimated Unix time on the exchange's clock."""
@@ -123,7 +118,7 @@ class BinanceClient:
         wire = await self._open()
         if not wire.is_open:
             raise ConnectorError("venue closed the link during the handshake")
-        self._wire, self._is_connected = wire, True
+        self.wire, self._is_connected = wire, True
         self._renew_in(self._settings.connection_lifetime_s)
 
     async def _open(self) -> BinanceWire:
@@ -144,23 +139,24 @@ class BinanceClient:
         if wait_s := wait_s or self._shared.connect(self.budget) or self._spend(_CONNECT_WEIGHT, 1.0):
             raise ConnectorError(f"the venue's rate limit allows no connection for the next {wait_s:.0f} s", wait_s)
         self.budget.spend(Counted.CONNECTIONS, 1, clock_ms)
-        wire = BinanceWire(self._settings, self.budget, self.clock_ms, self, self._shared.pause)
-
-        def dial(host: str, port: int) -> WebSocketConnection:
-            return wire.dial(f"{'wss' if self._dialer.tls else 'ws'}://{host_port(host, port)}{self._path}", self._path)
-
-        async def greet() -> None:
-            await wire.ready()
-            await self._read_clock(wire)
-            await self._owner.greet(wire)
-
-        async def close() -> None:
-            wire.close("the venue failed the connection checks")
-
         try:
-            await self._dialer.open(dial, greet, close)
-        except asyncio.CancelledError:
-            await close()
+            host, port = self._endpoint()
+        except RuntimeError as error:
+            raise ConnectorError(str(error)) from error
+        wire = BinanceWire(self._settings, self.budget, self.clock_ms, self, self._shared.pause)
+        protocol = wire.dial(f"{'wss' if self._tls else 'ws'}://{host_port(host, port)}{self._path}", self._path)
+        try:
+            async with asyncio.timeout(self._settings.connect_timeout_ms / 1e3):
+                await open_socket(protocol, host, port, tls=self._tls)
+                await wire.ready()
+                await self._read_clock(wire)
+                await self._owner.greet(wire)
+        except (ConnectorError, OSError, asyncio.CancelledError) as error:
+            wire.close("the venue failed the connection checks")
+            if isinstance(error, TimeoutError):
+                raise ConnectorError(
+                    f"venue at {host}:{port} does not answer; check that it is running and that the address is right"
+                ) from None
             raise
         wire.keep_alive()
         return wire
@@ -187,8 +183,8 @@ class BinanceClient:
             self._renewal.cancel()
         if self._renewing is not None:
             self._renewing.cancel()
-        if self._wire is not None:
-            self._wire.close("the gateway closed the link")
+        if self.wire is not None:
+            self.wire.close("the gateway closed the link")
 
     # Renewal: a connection is replaced before the exchange closes it, so that no order's response is lost.
 
@@ -202,17 +198,17 @@ class BinanceClient:
             self._renewing = asyncio.create_task(self._replace_wire())
 
     async def _replace_wire(self) -> None:
-        old = self._wire
+        old = self.wire
         try:
             wire = await self._open()
         except (ConnectorError, OSError) as error:
             # Keep the current connection for as long as the exchange allows.
             self._renew_in(max(RENEW_AGAIN_S, error.wait_s if isinstance(error, ConnectorError) else 0.0))
             return
-        if not self._is_connected or old is None or self._wire is not old:
+        if not self._is_connected or old is None or self.wire is not old:
             wire.close("the connection is no longer needed")
             return
-        self._wire = wire
+        self.wire = wire
         old.retire()
         self._renew_in(self._settings.connection_lifetime_s)
 
@@ -243,10 +239,10 @@ class BinanceClient:
         return msgspec.json.encode({"method": method, "params": params})[1:]
 
     def send(self, body: bytes, answered: Callable[[Reply], None], *, is_order: bool = False) -> None:
-        if self._wire is None:
+        if self.wire is None:
             answered(NoAnswer("no link to the venue", link_lost=True))
         else:
-            self._wire.send(body, answered, is_order=is_order)
+            self.wire.send(body, answered, is_order=is_order)
 
     async def reply(
         self,
@@ -270,7 +266,7 @@ class BinanceClient:
             elif wait_s := self._paused_s() or self._spend(weight, share):
                 await asyncio.sleep(wait_s)
                 continue
-            chosen = wire or self._wire
+            chosen = wire or self.wire
             if chosen is None:
                 raise ConnectorError(f"{method}: no link to the venue")
             reply = await chosen.reply(self.body(method, params, is_signed=is_signed))
@@ -311,9 +307,9 @@ class BinanceClient:
 
     def lost(self, wire: BinanceWire, reason: str) -> None:
         """Report the loss of the current connection to the owner. The loss of a replaced connection is ignored."""
-        if wire is not self._wire:
+        if wire is not self.wire:
             return
-        self._wire = None
+        self.wire = None
         if self._is_connected:
             self._is_connected = False
             self._owner.lost(reason)

@@ -48,7 +48,6 @@ from core.exchanges.connectors.connector import (
 from core.exchanges.connectors.settings import GatewaySettings
 from core.exchanges.connectors.stop_rules import StopRules
 from core.exchanges.protocols.api_path import PATH
-from core.exchanges.protocols.websocket import WebSocketConnection
 from core.market.live.request_budget import Counted
 from core.market.live.responses import decimal_of, integer_of, symbol_rules_of, time_ms_of
 from core.model.book_ladder import Level
@@ -110,7 +109,6 @@ class BinanceConnector:
         """Maps each open order's client order id to the exchange's id, which alone finds it once cancelled."""
         self._watching: asyncio.Task[None] | None = None
         self._handler: LinkHandler | None = None
-        self.captions: tuple[str, ...] = ()
         self.replays = replays
 
     @property
@@ -153,7 +151,6 @@ class BinanceConnector:
         with reading("exchangeInfo"):
             self._read_market({row["symbol"]: row for info in infos for row in info["symbols"]})
             for info in infos[:1]:
-                self.captions = tuple(map(str, info.get("captions", ())))
                 self._client.budget.learn(info.get("rateLimits", ()), self._client.clock_ms())
         self._may_be_unlisted = not self.replays
 
@@ -464,16 +461,10 @@ class BinanceConnector:
         if update is not None and self._handler is not None:
             self._handler.updated(self._noted(update))
 
-    def drained(self, connection: WebSocketConnection | None = None) -> None:
+    def drained(self) -> None:
         """Notify the handler that all messages of one socket read were delivered."""
-        if connection is not None:
-            self._to_wire(BinanceWire.drained, connection)
-        elif self._handler is not None:
+        if self._handler is not None:
             self._handler.drained()
-
-    def _to_wire(self, method: Callable[..., None], *arguments: object) -> None:
-        if self._client.wire is not None:
-            method(self._client.wire, *arguments)
 
     def lost(self, reason: str) -> None:
         self._stop_watching()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from asyncio import Future
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
@@ -125,7 +125,6 @@ class CcxtConnector:
         self._tasks: set[Future[Any]] = set()
         self._moving: Future[int] | None = None
         """The latest request to advance the replay clock. Later orders wait for it."""
-        self.captions: tuple[str, ...] = ()
         self.replays = venue.local is not None
         self.enforces_deadlines = self._ways.enforces_deadlines
         self.stop_window_ms = 0 if self._ways.stops is None or self.enforces_deadlines else STOP_WINDOW_MS
@@ -165,10 +164,6 @@ class CcxtConnector:
                 raise
             raise ConnectorError(f"{self._venue.exchange} lists markets that cannot be read: {error!r}") from error
         self._exchange, self._handler = exchange, handler
-        where = " (sandbox)" if self._venue.sandbox and not self.replays else ""
-        if self._venue.address is not None:
-            where = " (on this machine)"
-        self.captions = (f"ccxt: {self._venue.exchange}{where}",)
         if any(watcher.done() for watcher in watchers):
             raise ConnectorError(f"{self._venue.exchange}: the order stream ended at once after it was opened")
         watchers.append(asyncio.create_task(self._watch_fee_price(exchange)))
@@ -305,19 +300,15 @@ class CcxtConnector:
 
     async def _refusal_of(self, work: Callable[[Any], Coroutine[Any, Any, object]]) -> Refusal | None:
         """Make a request, and return None if it succeeds. Raises ConnectorError if its outcome is unknown."""
-
-        async def attempt(exchange: Any) -> Refusal | None:
-            name = self._venue.exchange
+        name = self._venue.exchange
+        async with self._requesting() as exchange:
             try:
                 await work(exchange)
             except ccxt_pro().BaseError as error:
                 if not is_definite(name, error, status=0):
                     raise
                 return Refusal(code_of(error), said(error).removeprefix(f"{name} "))
-            return None
-
-        refusal: Refusal | None = await self._ask(attempt)
-        return refusal
+        return None
 
     def encode(self, request: OrderRequest) -> EncodedOrder:
         """Return the order with an empty body, because ccxt builds and signs the request as it sends it."""
@@ -365,7 +356,8 @@ class CcxtConnector:
 
     async def _confirm(self, exchange: Any, request: OrderRequest, placed: Row) -> Answer:
         """Return the state of a new order, and request only what its response and the stream do not show."""
-        symbol, name = self._messages.symbols[request.instrument], request.client_order_id
+        symbol = self._messages.symbols[request.instrument]
+        name = request.client_order_id
         if request.trigger_ticks and not self._has_trigger(placed, request):
             found = await self._find(exchange, symbol, self._there(name))
             if found is None:
@@ -435,28 +427,27 @@ class CcxtConnector:
             raise ConnectorError("cannot advance the replay clock: this venue does not replay recorded data")
         if before:
             await asyncio.wait(before)
-
-        def request(exchange: Any) -> Any:
-            api = getattr_static(exchange, "private_post_order").api  # text or a list, depending on ccxt's version
-            return exchange.request("replay/advance", api, "POST", {"step": step})
-
         resting = dict(self._stops.open)
-        reached = int((await self._ask(request))["step"])
+        async with self._requesting() as exchange:
+            api = getattr_static(exchange, "private_post_order").api  # text or a list, depending on ccxt's version
+            response = await exchange.request("replay/advance", api, "POST", {"step": step})
+        reached = int(response["step"])
         if resting:
             # The stream is another connection, so the fills of this step's stops could arrive after the response.
-            for update in await self._ask(partial(self._ended_stops, resting=resting)):
+            for update in await self._ended_stops(resting):
                 if self._handler is not None:
                     self._handler.updated(update)
             self._drained()
         return reached
 
-    async def _ended_stops(self, exchange: Any, resting: Mapping[str, Row]) -> list[VenueUpdate]:
+    async def _ended_stops(self, resting: Mapping[str, Row]) -> list[VenueUpdate]:
         """Return the state and trades of each stop in `resting` that is no longer open."""
-        still_open = {self._name_of(row) for row in await _fetch_open_orders(exchange)}
         updates = []
-        for name, before in resting.items():
-            if name not in still_open and (order := await self._find(exchange, before["symbol"], name)):
-                updates.append(await self._with_trades(exchange, order, name))
+        async with self._requesting() as exchange:
+            still_open = {self._name_of(row) for row in await _fetch_open_orders(exchange)}
+            for name, before in resting.items():
+                if name not in still_open and (order := await self._find(exchange, before["symbol"], name)):
+                    updates.append(await self._with_trades(exchange, order, name))
         return updates
 
     def _background(self, task: Future[Any]) -> None:
@@ -475,14 +466,16 @@ class CcxtConnector:
         is_ending = streamed.lots or streamed.fills or streamed.end
         if is_ending and (end := await self._streamed_end(request.client_order_id)):
             return end
-        update: VenueUpdate | None = await self._ask(lambda exchange: self._query(exchange, request))
+        async with self._requesting() as exchange:
+            update = await self._query(exchange, request)
         if update is not None and update.state not in FINAL and streamed.lots > update.cumulative_quantity:
             # The response lags behind the stream. The caller repeats a query whose trades do not add up.
             return replace(update, cumulative_quantity=streamed.lots)
         return update
 
     async def _query(self, exchange: Any, request: OrderRequest) -> VenueUpdate | None:
-        symbol, name = self._messages.symbols[request.instrument], request.client_order_id
+        symbol = self._messages.symbols[request.instrument]
+        name = request.client_order_id
         try:
             order = await self._find(exchange, symbol, self._there(name))
         except ccxt_pro().BaseError as error:
@@ -528,13 +521,11 @@ class CcxtConnector:
         return None
 
     async def open_orders(self) -> Sequence[VenueUpdate]:
-        updates: list[VenueUpdate] = await self._ask(self._open_orders)
-        return updates
-
-    async def _open_orders(self, exchange: Any) -> list[VenueUpdate]:
-        ours, asked = self._messages.symbols, self._markets.listed if self._ways.lists_each_symbol else (None,)
-        rows = [row for symbol in asked for row in await _fetch_open_orders(exchange, symbol) if row["symbol"] in ours]
-        return [self._update(row, self._name_of(row) or str(row["id"])) for row in rows]
+        ours = self._messages.symbols
+        asked = self._markets.listed if self._ways.lists_each_symbol else (None,)
+        async with self._requesting() as exchange:
+            rows = [row for symbol in asked for row in await _fetch_open_orders(exchange, symbol)]
+            return [self._update(row, self._name_of(row) or str(row["id"])) for row in rows if row["symbol"] in ours]
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
         """Return the trades after `trade_id`. On exchanges other than Binance, only the latest page is searched."""
@@ -546,7 +537,7 @@ class CcxtConnector:
         has_pages = self._venue.exchange.startswith("binance") and trade_id != LATEST_TRADES
         while True:
             params: dict[str, object] = {"fromId": trade_id + 1} if has_pages else {}
-            page: list[AccountTrade] = await self._ask(partial(self._my_trades, symbol=symbol, params=params))
+            page = await self._my_trades(symbol, params)
             first = first_number_after(trade_id)
             found += [each for each in page if each.trade.trade_id >= first and each.trade.trade_id != trade_id]
             if len(page) < self._trades_page or not params:
@@ -557,13 +548,13 @@ class CcxtConnector:
         if self._ways.trades_together:
             found = await self._newest_trades()
         else:
-            found = await self._ask(partial(self._my_trades, symbol=self._messages.symbols[instrument], params={}))
+            found = await self._my_trades(self._messages.symbols[instrument], params={})
         return max((each.trade.trade_id for each in found if each.instrument == instrument), default=0)
 
     async def _newest_trades(self) -> list[AccountTrade]:
         """Return the newest trades of all instruments, oldest first. Concurrent callers share one request."""
         if self._history is None:
-            self._history = asyncio.ensure_future(self._ask(partial(self._my_trades, symbol=None, params={})))
+            self._history = asyncio.ensure_future(self._my_trades(symbol=None, params={}))
             self._history.add_done_callback(self._forget_history)
             self._background(self._history)
         return sorted(await asyncio.shield(self._history), key=lambda each: each.trade.trade_id)
@@ -571,39 +562,32 @@ class CcxtConnector:
     def _forget_history(self, done: Future[Any]) -> None:
         self._history = None
 
-    async def _my_trades(self, exchange: Any, symbol: str | None, params: dict[str, object]) -> list[AccountTrade]:
-        if symbol in self._markets.unlisted:
-            return []
-        rows = await exchange.fetch_my_trades(symbol, None, self._trades_page, params)
-        ours = [self._dialect.trade(row) for row in rows if row["symbol"] in self._messages.symbols]
-        return [self._messages.account_trade(row) for row in ours]
+    async def _my_trades(self, symbol: str | None, params: dict[str, object]) -> list[AccountTrade]:
+        async with self._requesting() as exchange:
+            if symbol in self._markets.unlisted:
+                return []
+            rows = await exchange.fetch_my_trades(symbol, None, self._trades_page, params)
+            ours = [self._dialect.trade(row) for row in rows if row["symbol"] in self._messages.symbols]
+            return [self._messages.account_trade(row) for row in ours]
 
     async def balances(self) -> Balances:
-        balances: Balances = await self._ask(self._balances)
-        return balances
-
-    async def _balances(self, exchange: Any) -> Balances:
-        account = await exchange.fetch_balance()
-        # No order asks for credit, so only a margin account of `tradetui exchange` would sell short.
-        is_margin = isinstance(info := account.get("info"), dict) and info.get("accountType") == "MARGIN"
-        return replace(self._messages.balances_with_locks(account), is_spot=not is_margin)
+        async with self._requesting() as exchange:
+            account = await exchange.fetch_balance()
+            # No order asks for credit, so only a margin account of `tradetui exchange` would sell short.
+            is_margin = isinstance(info := account.get("info"), dict) and info.get("accountType") == "MARGIN"
+            return replace(self._messages.balances_with_locks(account), is_spot=not is_margin)
 
     async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
-        bids, asks = await self._ask(partial(self._depth, instrument=instrument, levels=levels))
-        return bids, asks
-
-    async def _depth(self, exchange: Any, instrument: int, levels: int) -> list[list[Level]]:
         depth = next((each for each in self._ways.depths if each >= levels), max(self._ways.depths, default=levels))
-        book = await exchange.fetch_order_book(self._messages.symbols[instrument], depth)
         tick, lot = self._scale.ticks[instrument], self._scale.lots[instrument]
-        # An order book holds floats whatever `exchange.number` is; `str` recovers the digits that were sent.
-        return [
-            [
-                (tick.count_nearest(Decimal(str(row[0]))), lot.count_nearest(Decimal(str(row[1]))))
-                for row in book[side][:levels]
-            ]
-            for side in ("bids", "asks")
-        ]
+
+        def level_of(row: Sequence[float]) -> Level:
+            # An order book holds floats whatever `exchange.number` is; `str` recovers the digits that were sent.
+            return tick.count_nearest(Decimal(str(row[0]))), lot.count_nearest(Decimal(str(row[1])))
+
+        async with self._requesting() as exchange:
+            book = await exchange.fetch_order_book(self._messages.symbols[instrument], depth)
+            return list(map(level_of, book["bids"][:levels])), list(map(level_of, book["asks"][:levels]))
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
         """See `Connector.cannot_arrive`. If the exchange does not enforce deadlines, the wait proves nothing: it only
@@ -612,12 +596,8 @@ class CcxtConnector:
         await receive_window_over(self.venue_time_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
 
     async def venue_time_ms(self) -> int:
-        return int(await self._ask(self._now_ms))
-
-    async def _now_ms(self, exchange: Any) -> int:
-        if exchange.has.get("fetchTime"):
-            return int(await exchange.fetch_time())
-        return self._settings.now_ms()
+        async with self._requesting() as exchange:
+            return int(await exchange.fetch_time()) if exchange.has.get("fetchTime") else self._settings.now_ms()
 
     # The wire
 
@@ -639,13 +619,15 @@ class CcxtConnector:
         if self._handler is not None:
             self._handler.drained()
 
-    async def _ask(self, work: Callable[[Any], Coroutine[Any, Any, Any]]) -> Any:
+    @contextlib.asynccontextmanager
+    async def _requesting(self) -> AsyncIterator[Any]:
+        """Provide the connected ccxt exchange, and turn every failure within the block into a ConnectorError."""
         if self._exchange is None:
             raise ConnectorError("no link to the venue")
         errors = ccxt_pro()
         try:
             async with answered_within(self._settings.answer_timeout_ms):
-                return await work(self._exchange)
+                yield self._exchange
         except TimeoutError:
             raise ConnectorError(f"no answer within {self._settings.answer_timeout_ms:g} ms") from None
         except (errors.BaseError, OSError) as error:

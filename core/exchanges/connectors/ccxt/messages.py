@@ -201,7 +201,7 @@ class CcxtMessages:
         cash, held = totals.get(pairs[0][2]) or "0", [totals.get(base) or "0" for base, _, _ in pairs]
         if not self._rules:
             lots = [int(decimal_of(amount) / lot.step) for lot, amount in zip(scale.lots, held, strict=True)]
-            return checked_balances(Balances(self.cash_quanta(cash), tuple(lots)))
+            return checked_balances(Balances(scale.quantum.count_nearest(decimal_of(cash)), tuple(lots)))
         steps = (scale.quantum, *scale.lots)
         exact = [in_steps(decimal_of(amount), step) for amount, step in zip((cash, *held), steps, strict=True)]
         quanta, *whole = map(math.floor, exact)
@@ -220,10 +220,6 @@ class CcxtMessages:
         return checked_account_trade(
             AccountTrade(number_of(row["order"]), self._instrument[row["symbol"]], side, self.trade(row))
         )
-
-    def cash_quanta(self, text: str | None) -> int:
-        """Round an amount of the quote currency to whole quanta, the session's smallest unit of money."""
-        return self._scale.quantum.count_nearest(decimal_of(text or "0"))
 
     def _fee_quanta(self, row: Mapping[str, Any], price: Decimal) -> int:
         fee = row.get("fee") or {}
