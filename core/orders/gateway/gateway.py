@@ -45,7 +45,6 @@ from core.orders.gateway.release import (
     GatewayFull,
     GatewayStopping,
     OtherTerms,
-    Prepared,
     TradingHalted,
     VenueUnavailable,
 )
@@ -81,7 +80,9 @@ class OrderGateway(Generic[CertificateT]):
         self._connector = connector
         self._verify = verify
         self._journal = ledger.journal
-        self._latest_asked = self._fence = ledger.journal.fence()
+        self.fence = ledger.journal.fence()
+        """The fencing token: the highest (epoch, Raft term) proved by a certificate. Older leaders are refused."""
+        self._latest_asked = self.fence
         self._reading_rules: asyncio.Task[None] | None = None
         self._link = VenueLink(settings, connector, listener, ledger=ledger, account=account)
         self._placement = self._link.placement
@@ -157,7 +158,7 @@ class OrderGateway(Generic[CertificateT]):
 
     # Requests from a leader
 
-    def prepare(self, requests: Sequence[OrderRequest], sender: int = 0) -> list[Prepared]:
+    def prepare(self, requests: Sequence[OrderRequest], sender: int = 0) -> None:
         """Validate, sign and encode orders, so that `send` can send them quickly. Nothing is journalled or sent.
 
         Each `sender` may hold `settings.prepared_max` orders; a new order evicts that sender's oldest. Raises
@@ -170,17 +171,10 @@ class OrderGateway(Generic[CertificateT]):
                 f"the gateway was given {len(requests)} orders to prepare at once; the limit is "
                 f"{self.settings.prepared_max}"
             )
-        encoded: list[EncodedOrder] = []
-        prepared = []
-        for order in self._orders(requests):
-            before = self._preparations.encoded(order.request)
-            is_new = order.state is OrderState.INITIALISED
-            prepared.append(Prepared(order.request.client_order_id, order.state, before is not None or not is_new))
-            if is_new:
-                # Keep a copy for each sender, because another sender's copy may be evicted.
-                encoded.append(before or self._connector.encode(order.request))
+        fresh = [order.request for order in self._orders(requests) if order.state is OrderState.INITIALISED]
+        # Keep a copy for each sender, because another sender's copy may be evicted.
+        encoded = [self._preparations.encoded(request) or self._connector.encode(request) for request in fresh]
         self._preparations.keep(sender, encoded)
-        return prepared
 
     def send(
         self,
@@ -205,19 +199,37 @@ class OrderGateway(Generic[CertificateT]):
         Nothing is journalled or sent if this raises: an error of `verify`, a GatewayError, InvalidOrder (a bad field),
         ValueError (bad `in_flight`) or sqlite3.Error (the journal cannot be written).
         """
-        self._refuse_sending(authority, in_flight, are_stops=all(each.trigger_ticks for each in requests))
+        self._refuse_unavailable(are_stops=all(each.trigger_ticks for each in requests))
+        self.refuse_in_flight(in_flight)
+        self._check_authority(authority)
         orders = self._orders(requests)
-        return self._send_new(
-            orders, authority, in_flight, journalled, objection=objection, outlook=outlook, slices=slices
-        )
+        fresh = {order.request.client_order_id: order for order in orders if order.state is OrderState.INITIALISED}
+        if len(fresh) > self._placement.outbox.room():
+            raise GatewayFull(
+                f"the gateway's queue is full: {self.settings.queued_max} orders wait for the venue; slow down trading"
+            )
+        requests = [order.request for order in fresh.values()]
+        encoded = [self._preparations.encoded(request) or self._connector.encode(request) for request in requests]
+        last_report = self._journal.last_sequence()  # The caller has not seen the reports that are still staged.
+        reports = self._journal_submitted(list(fresh.values()), authority)
+        self._placement.cancel_first.add(requests, last_report, objection, outlook=outlook)
+        if slices:
+            self._placement.slices.update((name, lots) for name, lots in slices.items() if name in fresh)
+        self._raise_fence(authority)
+        self._preparations.drop(*fresh)
+        self._placement.await_answer(fresh)
+        journalled()
+        self._placement.outbox.put(encoded, min(in_flight, self.settings.in_flight_max))
+        self._placement.tell(reports)
+        return fresh
 
     def expedite(self, exits: Collection[str]) -> None:
         """Send these queued orders, which reduce positions, before the queued entries of other instruments."""
-        self._placement.expedite(exits)
+        self._placement.outbox.expedite(exits)
 
     def withdraw(self, is_unwanted: Callable[[OrderRequest], bool], reason: str) -> None:
         """Let the unwanted orders in the queue expire. Raises sqlite3.Error."""
-        if self._placement.has_queued:
+        if self._placement.outbox.has_queued:
             self._placement.withdraw(is_unwanted, reason)
             self._placement.commit()
 
@@ -325,11 +337,6 @@ class OrderGateway(Generic[CertificateT]):
         """Return up to `limit` reports numbered above `sequence`, in order, such as those that a new leader missed."""
         return self.ledger.reports_since(sequence, limit)
 
-    @property
-    def fence(self) -> tuple[int, int]:
-        """The fencing token: the highest (epoch, Raft term) proved by a certificate. Older leaders are refused."""
-        return self._fence
-
     # Internals
 
     def _refuse_unavailable(self, *, are_stops: bool = False) -> None:
@@ -343,15 +350,10 @@ class OrderGateway(Generic[CertificateT]):
         if not self._link.is_connected:
             raise VenueUnavailable(self.state, self.state_reason)
 
-    def _refuse_sending(self, authority: Authority[CertificateT], in_flight: int, *, are_stops: bool = False) -> None:
-        self._refuse_unavailable(are_stops=are_stops)
-        self.refuse_in_flight(in_flight)
-        self._check_authority(authority)
-
     def _check_authority(self, authority: Authority[CertificateT]) -> None:
         asked = (authority.epoch, authority.term)
-        if asked < self._fence:
-            raise FencedError(asked, self._fence)
+        if asked < self.fence:
+            raise FencedError(asked, self.fence)
         self._verify(authority.certificate, authority.payload)
 
     def _raised_fence(self, authority: Authority[CertificateT]) -> tuple[int, int] | None:
@@ -359,12 +361,12 @@ class OrderGateway(Generic[CertificateT]):
 
         The term that a sender merely claims is not used, because a false claim could lock out honest leaders.
         """
-        return authority.proven if authority.proven > self._fence else None
+        return authority.proven if authority.proven > self.fence else None
 
     def _raise_fence(self, authority: Authority[CertificateT]) -> None:
         """Advance the fencing token to the certificate's term, and reconcile if the leader may have changed."""
-        self._fence = self._raised_fence(authority) or self._fence
-        asked = max((authority.epoch, authority.term), self._fence)
+        self.fence = self._raised_fence(authority) or self.fence
+        asked = max((authority.epoch, authority.term), self.fence)
         if asked > self._latest_asked:
             self._latest_asked = asked
             self._link.reconcile_soon()
@@ -384,38 +386,6 @@ class OrderGateway(Generic[CertificateT]):
                 raise OtherTerms(f"order {name} already exists with different terms: {known.request}")
             found[name] = known or initialise(request)
         return [found[name] for name in names]
-
-    def _send_new(
-        self,
-        orders: Sequence[Order],
-        authority: Authority[CertificateT],
-        in_flight: int,
-        journalled: Callable[[], object],
-        *,
-        objection: Objection | None,
-        outlook: SaleOutlook | None = None,
-        slices: Mapping[str, int] | None = None,
-    ) -> Collection[str]:
-        fresh = {order.request.client_order_id: order for order in orders if order.state is OrderState.INITIALISED}
-        if len(fresh) > self._placement.room():
-            raise GatewayFull(
-                f"the gateway's queue is full: {self.settings.queued_max} orders wait for the venue; slow down trading"
-            )
-        requests = [order.request for order in fresh.values()]
-        encoded = [self._preparations.encoded(request) or self._connector.encode(request) for request in requests]
-        last_report = self._journal.last_sequence()  # The caller has not seen the reports that are still staged.
-        reports = self._journal_submitted(list(fresh.values()), authority)
-        self._placement.cancel_first.add(requests, last_report, objection, outlook=outlook)
-        if slices:
-            self._placement.slices.update((name, lots) for name, lots in slices.items() if name in fresh)
-        self._raise_fence(authority)
-        if fresh:
-            self._preparations.drop(*fresh)
-            self._placement.await_answer(*fresh)
-        journalled()
-        self._placement.put(encoded, min(in_flight, self.settings.in_flight_max))
-        self._placement.tell(reports)
-        return fresh
 
     def _journal_submitted(self, fresh: Sequence[Order], authority: Authority[CertificateT]) -> list[ExecutionReport]:
         """Journal the orders as SUBMITTED. If that raises, unstage them, so that no later commit writes them."""
@@ -474,10 +444,7 @@ class Preparations:
                 return order
         return None
 
-    def drop(self, client_order_id: str, *more: str) -> None:
+    def drop(self, *names: str) -> None:
         for mine in self._of.values():
-            for name in (client_order_id, *more):
+            for name in names:
                 mine.pop(name, None)
-
-    def __len__(self) -> int:
-        return sum(map(len, self._of.values()))

@@ -103,8 +103,8 @@ class OrderGuard:
         self._rules = NEWEST_RULES
         """The log version of the newest known epoch. A gateway becomes active under no other than `NEWEST_RULES`."""
         self._electorates = [Electorate(max(modes), Verifier(membership.voter_keys), len(membership.voters))]
-        self._limits = limits
-        self._portfolio = portfolio
+        self.limits = limits
+        self.portfolio = portfolio
         self._marks: NDArray[np.int64] = np.zeros(portfolio.instruments, np.int64)
         self.trading = TradingState.ACTIVE
         self.generation = 0
@@ -128,7 +128,7 @@ class OrderGuard:
     def start_from(self, handover: Handover) -> None:
         """Reset the portfolio, prices and decided steps to the state that the voters signed for this gateway."""
         self.generation = handover.generation.number
-        self._portfolio = handover.books()
+        self.portfolio = handover.books()
         self.fired = dict(handover.fired)
         self.stop_gaps.clear()
         self._marks = np.array(handover.marks, np.int64)
@@ -162,17 +162,6 @@ class OrderGuard:
     def verifiers(self, epoch: int) -> list[Verifier]:
         """Return two signature verifiers for the nodes' opinions: for the voters of `epoch`, and the current voters."""
         return [self._electorate(epoch).verifier, self._electorates[-1].verifier]
-
-    def set_limits(self, limits: Limits) -> None:
-        self._limits = limits
-
-    @property
-    def limits(self) -> Limits:
-        return self._limits
-
-    @property
-    def portfolio(self) -> Portfolio:
-        return self._portfolio
 
     def requests(self, epoch: int, index: int, payload: bytes) -> list[OrderRequest]:
         """Return the orders that `payload` produces if it commits at `index` of `epoch`. Raises GuardError."""
@@ -340,10 +329,10 @@ class OrderGuard:
         voters = self._electorate(committed.epoch).voters
         vetoes = tally(batch.proposals, {s.peer: s.opinions for s in batch.opinions}, voters).tolist()
         rows = [decisions.rows[position] for position in positions]
-        limits, _ = assess_rows(rows, MarkedArrays(self._portfolio, marks), self._limits)
+        limits, _ = assess_rows(rows, MarkedArrays(self.portfolio, marks), self.limits)
         self._marks = marks
         reducing = (
-            reduces_only(batch.proposals[positions], self._portfolio) if self.trading is TradingState.REDUCING else None
+            reduces_only(batch.proposals[positions], self.portfolio) if self.trading is TradingState.REDUCING else None
         )
         denials = {}
         for row, (request, limit) in enumerate(zip(requests, limits, strict=True)):
@@ -377,7 +366,7 @@ class OrderGuard:
             return dict.fromkeys(names, "a newer exit has replaced this one")
         proposals = self.decisions(committed, part).proposals
         rows = unpack_proposals(proposals).rows
-        reduces = reduces_only(proposals, self._portfolio)
+        reduces = reduces_only(proposals, self.portfolio)
         denials = {}
         for request in requests:
             if is_entry(rows[request.position]):
@@ -390,21 +379,21 @@ class OrderGuard:
     def allows_entry(self, row: ProposalRow) -> bool:
         """Return whether a repeated entry, with the orders under way, stays within its target and the limits."""
         at = row.instrument
-        under_way = self._portfolio.reserved_buy if row.side > 0 else self._portfolio.reserved_sell
-        missing_lots = row.side * (row.target - self._portfolio.positions.item(at)) - under_way.item(at)
+        under_way = self.portfolio.reserved_buy if row.side > 0 else self.portfolio.reserved_sell
+        missing_lots = row.side * (row.target - self.portfolio.positions.item(at)) - under_way.item(at)
         marks = self._marks.copy()
         marks[at] = row.limit_price
-        vetoes, _ = assess_rows([row], MarkedArrays(self._portfolio, marks), self._limits)
+        vetoes, _ = assess_rows([row], MarkedArrays(self.portfolio, marks), self.limits)
         return self.trading is TradingState.ACTIVE and row.quantity <= missing_lots and not vetoes[0]
 
     def exits_among(self, requests: list[OrderRequest]) -> set[str]:
         """Return the ids of the orders that trade against a position, whether they reduce, close or reverse it."""
-        held = self._portfolio.positions.item
+        held = self.portfolio.positions.item
         return {request.client_order_id for request in requests if held(request.instrument) * request.side < 0}
 
     def may_add_exposure(self, request: OrderRequest) -> bool:
         """Return whether a queued order could, with the others under way, open, enlarge or reverse a position."""
-        portfolio = self._portfolio
+        portfolio = self.portfolio
         at = request.instrument
         return not is_reduction(
             side=request.side,
@@ -418,12 +407,12 @@ class OrderGuard:
         """Reserve the orders' exposure in the portfolio before they are sent. Stop orders reserve none."""
         for r in requests:
             if not r.trigger_ticks:
-                self._portfolio.reserve(r.client_order_id, r.instrument, r.side, r.quantity_lots, r.limit_ticks)
+                self.portfolio.reserve(r.client_order_id, r.instrument, r.side, r.quantity_lots, r.limit_ticks)
 
     def release(self, requests: list[OrderRequest]) -> None:
         """Unreserve the exposure of orders that were not sent after all."""
         for request in requests:
-            self._portfolio.release(request.client_order_id)
+            self.portfolio.release(request.client_order_id)
 
     def reported(self, report: ExecutionReport, step: int) -> None:
         """Update the gateway's own portfolio with the next execution report from its journal."""
@@ -434,11 +423,11 @@ class OrderGuard:
                     self.fired[at] = report.sequence
                 if lots:
                     fill = Fill(name, report.trade_id, at, report.side, lots, price, report.fee_quanta, step)
-                    self._portfolio.book(fill)
+                    self.portfolio.book(fill)
                 if report.state in FINAL:
-                    self._portfolio.release(name)
+                    self.portfolio.release(name)
             case Transfer():
-                self._portfolio.transfer(at, report.lots, report.cash_quanta, max(int(self._marks[at]), 1))
+                self.portfolio.transfer(at, report.lots, report.cash_quanta, max(int(self._marks[at]), 1))
             case Touch():
                 self.fired[at] = report.sequence
 
@@ -495,7 +484,7 @@ class OrderGuard:
             return
         unpacked = unpack_proposals(rows)
         notionals = compress(map(mul, unpacked.quantities, unpacked.limit_prices), unpacked.sides)
-        if max(notionals, default=0) > self._limits.critical_notional:
+        if max(notionals, default=0) > self.limits.critical_notional:
             raise GuardError(
                 f"entry {committed.entry.index} holds an order above critical_notional but has no Byzantine "
                 "certificate, which consensus mode auto requires for such orders"

@@ -26,9 +26,8 @@ from typing import Any, Final, Literal, NoReturn, TypeAlias, TypeVar
 import psutil
 
 from core.exchanges.connectors.connector import Balances
-from core.model.orders import FINAL, OPEN, Order
+from core.model.orders import OPEN, Order
 from core.model.orders.reports import ExecutionReport, OrderUpdate
-from core.model.records import OrderState
 from core.orders.gateway.release import GatewayJournalError
 from core.orders.gateway.storage import rows
 from core.orders.gateway.storage.archive import ARCHIVE_FOLDER, INDEX_NAME, TRADE_IDS, JournalArchive, Segment, Totals
@@ -298,20 +297,10 @@ class OrderJournal:
             name = next((row[0] for row in archived if (row[1], row[rows.ORDER_VENUE_ID]) == key), None)
         return None if name is None else self.order(name)
 
-    def orders_in(self, states: Iterable[OrderState]) -> list[Order]:
-        """Return every order in one of these states. For a final state, this reads the whole archive."""
-        wanted = set(states)
-        with self._mutex:
-            if wanted.isdisjoint(FINAL):
-                found = self._select(f"orders WHERE state IN ({', '.join('?' * len(wanted))})", *map(str, wanted))
-                return [self._order(row) for row in found]
-            archived = (row for segment in self._segments() for row in segment.orders.values())
-            orders = {row[0]: rows.order_of(row, row[TRADE_IDS]) for row in archived}
-            orders |= {row[0]: self._order(row) for row in self._select("orders")}
-        return [order for order in orders.values() if order.state in wanted]
-
     def open_orders(self) -> list[Order]:
-        return self.orders_in(OPEN)
+        with self._mutex:
+            found = self._select(f"orders WHERE state IN ({', '.join('?' * len(OPEN))})", *map(str, OPEN))
+            return [self._order(row) for row in found]
 
     def fence(self) -> tuple[int, int]:
         """Return the fencing token: the highest (epoch, Raft term) accepted so far, or (0, 0)."""

@@ -74,7 +74,7 @@ class KillSwitch:
         self._limits.confirmed(Limits(*handover.limits))
         if handover.limits_change:
             self._limits.committed(decode_limits(handover.limits_change))
-        self._guard.set_limits(self._limits.limits)
+        self._guard.limits = self._limits.limits
         if handover.trading_change:
             self._take(lambda: self._gate.agreed(decode_trading(handover.trading_change)))
         self.obey()
@@ -196,7 +196,7 @@ class KillSwitch:
     def _change_limits(self, sender: int, change: LimitsChange, whose: str) -> None:
         try:
             if self._limits.committed(change):
-                self._guard.set_limits(change.limits)
+                self._guard.limits = change.limits
                 self._feed.event(Severity.WARNING, f"the gateway applied the trading limits set by {whose}")
         except (ValueError, OSError) as error:
             self._refused(sender, error)

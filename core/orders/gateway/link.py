@@ -202,7 +202,7 @@ class VenueLink:
 
         While orders are waiting to be sent, or have only just left the queue, the write is delayed.
         """
-        if self.placement.has_queued:
+        if self.placement.outbox.has_queued:
             self._commit_within(COMMIT_DELAY_S)
         elif self.placement.awaits_last_queued:
             self._commit_within(LAST_ORDERS_WAIT_S)
@@ -224,10 +224,7 @@ class VenueLink:
 
     def _commit(self) -> None:
         self._cancel_commit()
-        try:
-            self.placement.commit()
-        except Exception as error:
-            self._listener.error(f"an update from the venue could not be journalled: {error!r}")
+        self.placement.commit_or_report("an update from the venue")
 
     def lost(self, reason: str) -> None:
         """Mark the venue as DOWN. Queued orders expire, and orders in flight become unknown."""

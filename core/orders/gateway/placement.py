@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import sqlite3
 import time
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -134,7 +134,7 @@ class Placement:
         """By client order id, the lots with which a queued reduction is sent, if not all of them."""
         self.cancel_first = CancelFirst(ledger.stops, self, settings)
         self._kept_first = None if kept is None else KeptFirst(kept, connector, queue=self, link=link)
-        self._outbox = Outbox(
+        self.outbox = Outbox(
             self._send, settings.queued_max, stops=self.cancel_first, cash=self, sales=self._kept_first
         )
         self._cancelling: set[str] = set()
@@ -186,7 +186,7 @@ class Placement:
 
     def holds_back(self, purchase: OrderRequest) -> bool:
         # Only the ledger has the committed deadlines.
-        sales = (self.known(name).request for name in self._outbox.queued_sales(besides=purchase.instrument))
+        sales = (self.known(name).request for name in self.outbox.queued_sales(besides=purchase.instrument))
         wait_ms = self._funds.wait_ms(self.known(purchase.client_order_id).request, sales)
         if wait_ms:
             self.check_queue_after(wait_ms / 1e3)
@@ -219,7 +219,7 @@ class Placement:
         if refusal is None or not (may_follow_rule_change(refusal.message) and may_refuse_successor(refusal.message)):
             return
         name = sale.client_order_id
-        if self._outbox.withdraw(lambda request: request.client_order_id == name):
+        if self.outbox.withdraw(lambda request: request.client_order_id == name):
             self._dequeue(name)
             self._ledger.mark(self.known(name), OrderState.REJECTED, refusal.reason)
             self._settled.append(name)
@@ -263,10 +263,7 @@ class Placement:
         self._run_in_background(self._journal_cancel(name))
 
     async def _journal_cancel(self, name: str) -> None:
-        try:
-            self.commit()
-        except Exception as error:
-            self._listener.error(f"the request to cancel stop order {name} could not be journalled: {error!r}")
+        self.commit_or_report(f"the request to cancel stop order {name}")
 
     def check_queue_after(self, delay_s: float) -> None:
         """Check the orders that are held back again, after `delay_s` at the latest."""
@@ -281,8 +278,8 @@ class Placement:
 
     def _check_queue(self) -> None:
         self._queue_timer = None
-        self._outbox.pump()
-        if overdue := self._outbox.withdraw(self._is_overdue):
+        self.outbox.pump()
+        if overdue := self.outbox.withdraw(self._is_overdue):
             self._expire(overdue, DEADLINE_PASSED)
             with contextlib.suppress(sqlite3.Error):  # The changes stay staged for the next commit.
                 self.commit()
@@ -311,28 +308,13 @@ class Placement:
 
     # Outgoing orders
 
-    def room(self) -> int:
-        """Return how many more orders fit into the queue."""
-        return self._outbox.room()
-
-    @property
-    def has_queued(self) -> bool:
-        return self._outbox.has_queued
-
     @property
     def awaits_last_queued(self) -> bool:
         """Whether the staged responses to parallel orders made room for queued orders, and some are still in flight."""
-        return self._had_queued and self._outbox.in_flight > 0
-
-    def put(self, encoded: list[EncodedOrder], in_flight: int) -> None:
-        """Queue journalled orders, and send as many at once as `in_flight` allows."""
-        self._outbox.put(encoded, in_flight)
-
-    def expedite(self, exits: Collection[str]) -> None:
-        self._outbox.expedite(exits)
+        return self._had_queued and self.outbox.in_flight > 0
 
     def widen(self, round_trip_ms: float, limit_max: int) -> int | None:
-        return self._outbox.widen(self._time_left_ms, round_trip_ms, limit_max)
+        return self.outbox.widen(self._time_left_ms, round_trip_ms, limit_max)
 
     def _time_left_ms(self, request: OrderRequest) -> int:
         """Return the time until an order's committed deadline, which may differ from the one it was prepared with."""
@@ -344,7 +326,7 @@ class Placement:
         The orders already queued are sent first, so that they trade at the prices of their own step.
         """
         moved: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._outbox.then(partial(self._advance, step, moved), moved.cancel)
+        self.outbox.then(partial(self._advance, step, moved), moved.cancel)
         return moved
 
     def _advance(self, step: int, moved: asyncio.Future[int]) -> None:
@@ -353,9 +335,9 @@ class Placement:
         except ConnectorError as error:
             fail(moved, error)
 
-    def await_answer(self, name: str, *more: str) -> None:
+    def await_answer(self, names: Iterable[str]) -> None:
         """Mark these orders as awaiting the venue's response."""
-        self._awaited.update(dict.fromkeys((name, *more)))
+        self._awaited.update(dict.fromkeys(names))
 
     def cancel(self, orders: list[Order]) -> None:
         """Send cancel requests for orders that are already marked as PENDING_CANCEL."""
@@ -390,14 +372,14 @@ class Placement:
                 self.cancel_stop(stop, reason)
 
     def expire_queued(self, reason: str) -> None:
-        self._expire(self._outbox.drop_queued(), reason)
+        self._expire(self.outbox.drop_queued(), reason)
 
     def withdraw(self, is_unwanted: Callable[[OrderRequest], bool], reason: str) -> None:
-        self._expire(self._outbox.withdraw(is_unwanted), reason)
+        self._expire(self.outbox.withdraw(is_unwanted), reason)
 
     def under_way(self) -> frozenset[str]:
         """Return the ids of orders that are queued, or await the response to the order or its cancel."""
-        return frozenset(self._outbox.names() | self._cancelling)
+        return frozenset(self.outbox.names() | self._cancelling)
 
     def in_doubt(self) -> list[Order]:
         """Return the orders whose placement or cancel the venue has not confirmed."""
@@ -473,11 +455,8 @@ class Placement:
         asyncio.get_running_loop().call_soon(self._withheld, order.request.client_order_id)
 
     def _withheld(self, name: str) -> None:
-        self._outbox.answered(name)
-        try:
-            self.commit()
-        except Exception as error:
-            self._listener.error(f"the expiry of order {name} could not be journalled: {error!r}")
+        self.outbox.answered(name)
+        self.commit_or_report(f"the expiry of order {name}")
 
     def _expire(self, unsent: list[EncodedOrder], reason: str) -> None:
         for encoded in unsent:
@@ -523,7 +502,7 @@ class Placement:
             needs_lookup = request.trigger_ticks > 0 and answer.state in _CANCELLABLE
         else:
             needs_lookup = isinstance(answer, Refusal) or not answer.link_lost
-        if request.trigger_ticks and self._outbox.has_queued:
+        if request.trigger_ticks and self.outbox.has_queued:
             self.check_queue_after(0.0)
         if needs_lookup:
             # Usually the order ended before the cancel arrived. A lagging lookup may still show it as open, which
@@ -561,9 +540,9 @@ class Placement:
 
     def _settle(self, name: str) -> None:
         self._settled.append(name)
-        if self._outbox.has_queued and self._outbox.in_flight > 1:
+        if self.outbox.has_queued and self.outbox.in_flight > 1:
             self._had_queued = True
-        self._outbox.answered(name)
+        self.outbox.answered(name)
 
     def settle_known(self) -> None:
         """Stop awaiting the responses that lookups have replaced. Call this after reconnecting and reconciling."""
@@ -624,6 +603,13 @@ class Placement:
             self._awaited.pop(name, None)
         self._committed.set()
 
+    def commit_or_report(self, change: str) -> None:
+        """Commit, and report a failure instead of raising it. `change` names what is being journalled."""
+        try:
+            self.commit()
+        except Exception as error:
+            self._listener.error(f"{change} could not be journalled: {error!r}")
+
     def tell(self, reports: list[ExecutionReport]) -> None:
         for report in reports:
             if not isinstance(report, OrderUpdate):
@@ -646,7 +632,7 @@ class Placement:
     def link_lost(self, reason: str) -> None:
         """Expire the queued orders. Orders in flight stay unknown until the next connection."""
         self._cancelling.clear()
-        self._expire(self._outbox.clear(), reason)
+        self._expire(self.outbox.clear(), reason)
         self.commit()
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Generic, TypeVar
 
-from core.model.records import OrderState, VenueState
+from core.model.records import VenueState
 from net.frozen import dataclass
 
 CertificateT = TypeVar("CertificateT")
@@ -26,15 +26,6 @@ class Authority(Generic[CertificateT]):
     """The certificate's (epoch, term). The gateway raises its fencing token to this, not to the claimed term."""
 
 
-@dataclass(frozen=True, slots=True)
-class Prepared:
-    """The result of `prepare` for one order: its current state, and whether it was already known (`duplicate`)."""
-
-    client_order_id: str
-    state: OrderState
-    duplicate: bool
-
-
 class GatewayError(RuntimeError):
     """The gateway refuses a request; the message says why and what to do. Nothing was sent or journalled."""
 
@@ -44,8 +35,6 @@ class VenueUnavailable(GatewayError):
 
     def __init__(self, state: VenueState, reason: str) -> None:
         super().__init__(f"venue is {state}: {reason}" if reason else f"venue is {state}")
-        self.state = state
-        self.reason = reason
 
 
 class TradingHalted(GatewayError):
@@ -53,7 +42,6 @@ class TradingHalted(GatewayError):
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"trading is halted: {reason}; `tradetui resume` ends it")
-        self.reason = reason
 
 
 class GatewayStopping(GatewayError):
@@ -71,8 +59,6 @@ class FencedError(GatewayError):
             f"epoch {asked[0]}, term {asked[1]} is fenced off by epoch {highest[0]}, term {highest[1]};"
             " follow the new leader"
         )
-        self.asked = asked
-        self.highest = highest
 
 
 class UnknownOrder(GatewayError):

@@ -11,12 +11,12 @@ import duckdb
 import pytest
 
 from core.commands.launch.start import StartedSwarm, start_swarm
-from core.model.records import OrderState
 from core.observe.client.client import SwarmClient
 from core.orders.accounting.verify import Finding, verify
 from core.orders.gateway.journal import OrderJournal
 from core.session.settings import load_settings
 from core.session.store import Session, create_session, stop_session
+from tests.support.gateway.sending import journalled_orders
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import is_paused, process_ids, running
 from tests.support.virtual.plugin import ALSO_REAL
@@ -100,7 +100,7 @@ def test_a_stop_waits_for_the_venues_word_on_what_is_on_the_wire(tmp_path: Path)
     assert verdict.counts["orders at the venue"] > 0
     check_books(session, settled=False)
     journal = OrderJournal(session.folder("gateway"))
-    ended = {order.request.client_order_id: str(order.state) for order in journal.orders_in(OrderState)}
+    ended = {order.request.client_order_id: str(order.state) for order in journalled_orders(journal)}
     journal.close()
     with duckdb.connect(str(session.recording_file), read_only=True) as db:
         recorded = dict(db.execute("SELECT client_order_id, arg_max(state, rowid) FROM orders GROUP BY ALL").fetchall())

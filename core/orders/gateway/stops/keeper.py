@@ -60,7 +60,7 @@ class StopKeeper:
         self._gateway = gateway
         self._connector = connector
         self._wanted = wanted
-        self._review_soon = review_soon
+        self.review_soon = review_soon
         self.is_recording = connector.replays and context.quotes is None
         self._policy = StopPolicy(is_recording=self.is_recording)
         self._grids = OrderGrids(context.spec, gateway.rules)
@@ -163,9 +163,6 @@ class StopKeeper:
             if verdict.cause is not StopCause.NONE and verdict.situation.resting == resting.get(at):
                 found[at] = self._check(at, verdict)
         return {self._context.spec.symbols[at]: check for at, check in found.items()}
-
-    def review_soon(self) -> None:
-        self._review_soon()
 
     async def close(self) -> None:
         await self._coins.close()
@@ -324,7 +321,7 @@ class StopKeeper:
         if self._is_wanted(stop) and not self._is_halted():
             if not (stop.is_target and stop.instrument in self._touches):
                 self._touches[stop.instrument] = stop
-            self._review_soon()
+            self.review_soon()
 
     def _report_touches(self) -> None:
         while self._touches:

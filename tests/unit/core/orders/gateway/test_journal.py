@@ -17,6 +17,7 @@ from core.orders.gateway.journal import OrderJournal, set_aside
 from core.orders.gateway.release import GatewayJournalError
 from core.orders.gateway.storage import rows
 from core.orders.gateway.storage.rows import JOURNAL_NAME, JournalDamagedError
+from tests.support.gateway.sending import journalled_orders
 
 REQUEST = OrderRequest("tt-a", 1, -1, 10, 100, TimeInForce.FOK, step=4, epoch=2, index=3, position=5)
 ORDER = Order(REQUEST, S.PARTIALLY_FILLED, 4, 400, 2, frozenset({7}), venue_order_id=9, reason="because")
@@ -33,7 +34,7 @@ def test_everything_comes_back_equal(tmp_path: Path, synchronous: str) -> None:
     assert journal.order("tt-a") == ORDER
     assert journal.order_of_venue_id(9) == ORDER
     assert journal.open_orders() == [ORDER]
-    assert journal.orders_in([S.FILLED]) == []
+    assert journalled_orders(journal) == [ORDER]
     assert journal.order("tt-b") is None
     assert (journal.fence(), journal.baseline()) == ((3, 4), Balances(10**18, (5, -6)))
     assert journal.reports_since(0, 10) == [REPORT]
@@ -93,7 +94,7 @@ def test_one_process_at_a_time(tmp_path: Path) -> None:
 
 def test_no_flipped_bit_changes_what_the_journal_returns(tmp_path: Path) -> None:
     def contents(journal: OrderJournal) -> tuple[object, ...]:
-        return (journal.orders_in(S), journal.reports_since(0, 10), journal.baseline())
+        return (journalled_orders(journal), journal.reports_since(0, 10), journal.baseline())
 
     with closing(OrderJournal(tmp_path / "sound")) as journal:
         journal.write([ORDER], [REPORT], baseline=Balances(1_000, (5, -6)))

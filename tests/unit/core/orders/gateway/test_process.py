@@ -32,7 +32,7 @@ def active_process(folder: Path) -> GatewayProcess:
     """Return a new session's gateway, just after its first appointment."""
     session = create_session(load_settings(), folder / "session")
     body = GatewayProcess(session)
-    state = genesis_state(session.settings(), body._context.spec, session.roster_chain().first)
+    state = genesis_state(session.settings(), body._failover._context.spec, session.roster_chain().first)
     candidacy = sign_candidacy(GATEWAY_ID, bytes(NONCE_BYTES), 0, body._swarm.sign)
     assert not state.apply(committed(1, encode_appointment(candidacy))).problem
     body._failover._begin(decode_handover(encode_handover(state, 1)))

@@ -15,7 +15,7 @@ from core.model.records import OrderState as S
 from core.orders.gateway.journal import OrderJournal
 from core.orders.gateway.release import FencedError, GatewayFull
 from tests.support.gateway.fake_connector import FakeConnector, FakeTrader, authority, request, run_gateway
-from tests.support.gateway.sending import deny, send
+from tests.support.gateway.sending import deny, journalled_orders, send
 
 HONEST, FAULTY = 1, 2
 
@@ -27,7 +27,7 @@ def run(directory: Path, work: Callable[[FakeTrader], Awaitable[None]], prepared
 def journalled(directory: Path) -> dict[str, S]:
     """What the journal holds once the gateway has stopped."""
     journal = OrderJournal(directory)
-    found = {order.request.client_order_id: order.state for order in journal.orders_in(S)}
+    found = {order.request.client_order_id: order.state for order in journalled_orders(journal)}
     journal.close()
     return found
 
@@ -79,7 +79,7 @@ def test_what_a_node_prepares_denies_nothing_and_takes_nobodys_room(tmp_path: Pa
         gateway.prepare([request("tt-a")], HONEST)
         for number in range(10):
             gateway.prepare([request(f"tt-junk-{number}-{i}", step=2**40) for i in range(4)], FAULTY)
-        assert len(gateway._preparations) == 1 + 4, "a sender's newest push out its oldest"
+        assert sum(map(len, gateway._preparations._of.values())) == 1 + 4, "a sender's newest push out its oldest"
         with pytest.raises(GatewayFull):
             gateway.prepare([request(f"tt-more-{i}") for i in range(5)], FAULTY)
         encoded = connector.encoded

@@ -33,7 +33,7 @@ class SpotDesk(Desk):
 
     def __init__(self, directory: Path) -> None:
         guard = make_guard(spec=spec_of(SCALE))
-        guard.set_limits(replace(guard.limits, short_max_bps=0))
+        guard.limits = replace(guard.limits, short_max_bps=0)
         guard.portfolio.cash = 1_010
         self.warnings: list[str] = []
         super().__init__(directory, guard=guard, fee_ppm=10_000, warning=self.warnings.append)

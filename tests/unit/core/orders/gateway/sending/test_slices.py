@@ -18,7 +18,7 @@ FAR = StopTerms(price_floor=0.95)
 
 def limit_orders(desk: StopDesk) -> None:
     """Allow 58 lots per order."""
-    desk.guard.set_limits(replace(desk.guard.limits, order_notional_max=6_000))
+    desk.guard.limits = replace(desk.guard.limits, order_notional_max=6_000)
 
 
 def test_a_slice_that_has_filled_is_a_filled_order(tmp_path):

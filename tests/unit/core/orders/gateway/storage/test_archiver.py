@@ -19,6 +19,7 @@ from core.orders.gateway.journal import OrderJournal, read_reports
 from core.orders.gateway.storage.archive import ARCHIVE_FOLDER, INDEX_NAME, JournalArchive, segment_files
 from core.orders.gateway.storage.archiver import Archiver
 from core.orders.gateway.storage.rows import JOURNAL_NAME, Cost, JournalDamagedError
+from tests.support.gateway.sending import journalled_orders
 
 ORDERS = 30
 SEGMENT = 7
@@ -47,7 +48,7 @@ def answers(journal: OrderJournal, folder: Path) -> list[object]:
         [journal.trade_owner(instrument, n) for n in range(ORDERS + 4) for instrument in (0, 1)],
         [journal.reports_since(n, 10) for n in range(2 * ORDERS + 5)],
         [read_reports(folder / JOURNAL_NAME, f"tt-{n}") for n in (0, 1, 3, ORDERS)],
-        (journal.open_orders(), set(journal.orders_in(S)), journal.costs()),
+        (journal.open_orders(), set(journalled_orders(journal)), journal.costs()),
         (journal.traded(2), journal.last_sequence(), journal.last_trade_id(0), journal.last_trade_id(1)),
     ]
 
