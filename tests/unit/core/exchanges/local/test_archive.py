@@ -24,7 +24,7 @@ from core.exchanges.local.rejects import VenueReject
 from core.exchanges.local.settings import ExchangeSettings, VenueSettings
 from core.model.orders import TimeInForce as T
 from core.model.scale import MarketScale
-from tests.support.venue.contents import all_orders, queue_at
+from tests.support.venue.contents import all_orders, queue_at, restore
 
 OWNERS = (1, 2)
 SYMBOLS = ("AAA", "BBB")
@@ -72,7 +72,7 @@ def recovered(folder: Path) -> Exchange:
         files.recover()
         seen = everything(files.exchange)
         whole = Exchange(SCALE, RULES)
-        whole.restore(read_events(folder / "j"))
+        restore(whole, read_events(folder / "j"))
         assert seen == everything(whole)
     finally:
         files.close()

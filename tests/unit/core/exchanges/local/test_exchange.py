@@ -382,7 +382,7 @@ def test_a_reduced_order_keeps_its_place() -> None:
     with pytest.raises(VenueReject, match="-2013"):
         venue.order(ME, None, "nobody")
     restored = Exchange(SCALE, RULES)
-    restored.restore(drain(venue))
+    restore(restored, drain(venue))
     assert [name for name, _, _ in queue_at(restored._books[0], BUY, 9_990)] == queue
     assert restored.open_orders(ME) == venue.open_orders(ME)
     assert restored.accounts[ME].locked_cash(RULES) == venue.accounts[ME].locked_cash(RULES)
