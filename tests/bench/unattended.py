@@ -26,7 +26,6 @@ from core.lab.bench.harness import Rows, Run, scratch
 from core.lab.bench.installation import Installation, python_of
 from core.lab.bench.latency.measure import OpenVenue, client_environment
 from core.lab.bench.rows import Figure, Row
-from core.lab.bench.screen import Screen
 from core.lab.bench.swarm import START_TIMEOUT_S, process_ids, running_swarm, wait_for
 from core.market.pace import seconds_per_step
 from core.model.records import SwarmSnapshot, VenueState
@@ -38,6 +37,7 @@ from core.session.registry.stranded import stop_swarm
 from core.session.settings import ConfigError
 from core.session.store import Session, SessionError
 from net.transport.loopback import host_port
+from tests.bench.screen import OperatedScreen
 from tests.bench.speed.against import check_same_python
 from tests.bench.speed.start import DRAWN_CYCLE
 
@@ -150,7 +150,7 @@ async def _live_swarm(
         await stack.enter_async_context(running_swarm(installation, session, settings, client_environment()))
         swarm = await _started_swarm(session)
         if has_monitor:
-            screen = Screen(session, installation=installation)
+            screen = OperatedScreen(session, installation=installation)
             screen.start()
             stack.push_async_callback(screen.stop)
             swarm.pids["monitor"] = screen.pid
@@ -170,7 +170,7 @@ async def _replaying_swarm(*, pace: str, toggles: str) -> AsyncIterator[_Swarm]:
     with cancelled_by_sigterm(), scratch() as folder:
         session = Session(folder / "session")
         flags = (f"--session={session.directory}", f"--pace={pace}", f"--toggles={toggles}")
-        screen = Screen(session)
+        screen = OperatedScreen(session)
         screen.start(screen.installation.command("tui.entry", "monitor", *flags))
         try:
             await screen.wait_for(DRAWN_CYCLE, START_TIMEOUT_S)

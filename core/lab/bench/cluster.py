@@ -17,8 +17,8 @@ class Cluster:
     """Worker processes of one module, each with a node number, a key and a UDP port. Leaving `async with` kills
     them."""
 
-    def __init__(self, folder: Path, nodes: int, module: str, others: tuple[RosterEntry, ...] = ()) -> None:
-        """Write keys for `nodes` nodes to `folder`, and a roster that lists them and `others`."""
+    def __init__(self, folder: Path, nodes: int, module: str) -> None:
+        """Write keys for `nodes` nodes to `folder`, and a roster that lists them."""
         self.folder = folder
         self.workers: dict[int, Worker] = {}
         self._module = module
@@ -26,7 +26,7 @@ class Cluster:
         for node, port in enumerate(free_udp_ports(nodes)):
             key = Identity.load_or_create(folder / "keys" / f"node-{node}.key", node).public_key
             entries.append(RosterEntry(node, f"node-{node}", "node", key, (loopback(), port)))
-        self.roster = Roster([*entries, *others])
+        self.roster = Roster(entries)
         self.roster.save(folder / "roster.toml")
 
     async def __aenter__(self) -> Self:

@@ -18,7 +18,7 @@ from core.observe.client.link import SwarmLink
 from core.session.process.process_care import processor_s
 from core.session.process.push_schedule import PUSH_INTERVAL_S
 from core.session.settings import Settings
-from core.session.store import Session, SessionError, SupervisorStatus, create_session
+from core.session.store import Session, SessionError, create_session
 
 START_TIMEOUT_S: Final = 240.0
 STOP_TIMEOUT_S: Final = 120.0
@@ -103,21 +103,12 @@ async def trading_swarm(
         yield session, client
 
 
-def _status(session: Session) -> SupervisorStatus:
-    state = session.running()
-    if state is None:
-        raise SessionError(f"session {session.directory} is no longer running")
-    return state
-
-
 def process_ids(session: Session) -> dict[str, int]:
     """Return the id of each of the swarm's processes, keyed by name. Raises SessionError if the swarm has ended."""
-    return {process.name: process.pid for process in _status(session).processes if process.pid}
-
-
-def total_cpu_s(session: Session) -> float:
-    """Return the CPU seconds that the swarm's processes and their supervisor have used so far."""
-    return processor_s(_status(session).supervisor_pid) + sum(cpu_by_process(session).values())
+    status = session.running()
+    if status is None:
+        raise SessionError(f"session {session.directory} is no longer running")
+    return {process.name: process.pid for process in status.processes if process.pid}
 
 
 def cpu_by_process(session: Session) -> dict[str, float]:

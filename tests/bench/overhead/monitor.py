@@ -15,7 +15,7 @@ from functools import partial
 
 from core.lab.bench.harness import Rows, Run
 from core.lab.bench.rows import Figure, Row
-from core.lab.bench.screen import COLUMNS, ROWS, Screen
+from core.lab.bench.screen import COLUMNS, ROWS
 from core.lab.bench.swarm import process_ids, trading_swarm
 from core.lab.bench.worker import running_worker
 from core.session.process.module_command import module_command
@@ -23,6 +23,7 @@ from core.session.process.process_care import processor_s, resident_bytes
 from core.session.settings import Settings
 from core.session.store import Session, SessionError
 from tests.bench.overhead.blocks import COUNTING_PUSH_S, switched, throughput, throughput_rows
+from tests.bench.screen import OperatedScreen
 
 SETTLE_S = 6.0
 RECORDER_SETTLE_S = 8.0
@@ -39,8 +40,8 @@ SOAK_KEYS = (b"2", b"3", b"4", b"5", b"6", b"7", b"1")
 
 
 @contextlib.asynccontextmanager
-async def _attached(session: Session, keys: tuple[bytes, ...] = ()) -> AsyncIterator[Screen]:
-    screen = Screen(session)
+async def _attached(session: Session, keys: tuple[bytes, ...] = ()) -> AsyncIterator[OperatedScreen]:
+    screen = OperatedScreen(session)
     screen.start()
     try:
         await asyncio.sleep(SETTLE_S)
@@ -54,7 +55,7 @@ async def _attached(session: Session, keys: tuple[bytes, ...] = ()) -> AsyncIter
 
 
 async def _monitor_rows(settings: Settings, replicates: int, seconds: float) -> list[Row]:
-    async def measure(screen: Screen | None) -> dict[str, float]:
+    async def measure(screen: OperatedScreen | None) -> dict[str, float]:
         if screen is None:
             return await throughput(session, client, seconds)
         figures = await throughput(

@@ -18,7 +18,6 @@ from core.lab.bench.quic.measure import (
     PACED_PER_S,
     multiplexing,
     reconnects,
-    running,
     running_nodes,
 )
 from core.lab.bench.rows import Figure, Row
@@ -32,6 +31,7 @@ LOADS_PER_S: Final = (100, 2_000)
 LOAD_S: Final = 1.0
 STRANGERS_PER_S: Final = 50
 RECONNECTS: Final = 50
+NODE: Final = "tests.bench.quic.node"
 STOCK_NODE: Final = "tests.bench.quic.stock_node"
 RATE: Final = Figure("rounds_per_s", "rounds/s", higher_is_better=True)
 
@@ -52,9 +52,9 @@ async def rounds_and_round_trips(run: Run, rounds: int) -> list[Row]:
         "UDP": "udp",
     }
     async with AsyncExitStack() as stack:
-        clusters = {"endpoint": await stack.enter_async_context(running())}
+        clusters = {"endpoint": await stack.enter_async_context(running_nodes(NODE))}
         for name, carrier in carriers.items():
-            clusters[name] = await stack.enter_async_context(running_nodes(STOCK_NODE, carrier))
+            clusters[name] = await stack.enter_async_context(running_nodes(STOCK_NODE, carrier=carrier))
         all_four = await alternate({name: _slice(cluster) for name, cluster in clusters.items()}, rounds)
         one_peer = await alternate({name: _slice(cluster, peers=1) for name, cluster in clusters.items()}, rounds)
     others = {other: f".{other.replace(' ', '_')}" for other in list(clusters)[1:]}
@@ -72,7 +72,7 @@ async def rounds_and_round_trips(run: Run, rounds: int) -> list[Row]:
 async def batching(run: Run, rounds: int) -> list[Row]:
     """Compare adaptive batching with a fixed timer and with no batching, by latency and datagrams at each load."""
     rows = []
-    async with running() as cluster:
+    async with running_nodes(NODE) as cluster:
         for per_s in LOADS_PER_S:
             offer = partial(cluster.ask, 0, do="offered", per_s=per_s, seconds=LOAD_S)
             found = await alternate(
@@ -94,7 +94,7 @@ async def strangers(run: Run, rounds: int) -> list[Row]:
         return await _slice(cluster)() | await stranger.ask(on=False)
 
     rows = []
-    async with running() as cluster:
+    async with running_nodes(NODE) as cluster:
         host, port = next(entry.address for entry in cluster.roster if entry.id == 0 and entry.address)
         for kind, answers, verb in (("blind", "0", "ignores"), ("answering", "1", "answers")):
             command = module_command("tests.bench.quic.stranger", host, str(port), str(STRANGERS_PER_S), answers)
@@ -122,7 +122,7 @@ async def soak(run: Run, seconds: float) -> list[Row]:
             done += SLICE_ROUNDS
         return done
 
-    async with running(multiplexing=True) as cluster:
+    async with running_nodes(NODE, multiplexing=True) as cluster:
         await load(min(10.0, seconds / 4))  # Warm up, so that caches and pools are full.
         before = await cluster.statuses()
         run.say(f"the soak test completed {await load(seconds):,} message rounds in {seconds:g} s")

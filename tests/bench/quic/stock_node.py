@@ -1,4 +1,4 @@
-"""A worker of the QUIC benchmark on stock asyncio QUIC or bare UDP: `stock_node FOLDER NODE CARRIER`.
+"""A worker of the QUIC benchmark on stock asyncio QUIC or bare UDP: `stock_node FOLDER NODE '{"carrier": NAME}'`.
 
 All carriers send the same encoded messages as our endpoint, so that only the transport differs.
 """
@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import ssl
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -20,19 +21,35 @@ from aioquic.asyncio.server import serve
 from aioquic.quic.configuration import QuicConfiguration
 from aioquic.quic.events import StreamDataReceived
 
-from core.lab.bench.quic.carriers import CODEC, Carrier, OnMessage
-from core.lab.bench.quic.node import QuicBenchNode
+from core.lab.bench.quic.node import CODEC
 from net.identity import Identity, Roster, self_signed_certificate
 from net.messages import Message
 from net.transport import framing
 from net.transport.connection import ALPN
 from net.transport.udp import UdpSocket
 from net.wire.codec import decode, encode
+from tests.bench.quic.node import LoadNode
 
 SOCKET_BUFFER_BYTES = 4 << 20
+OnMessage = Callable[[int, Message], None]
 
 
-class StockCarrier:
+class Carrier:
+    """Stands in for our `Endpoint`. Node 0 connects in `start`, nothing is buffered, and no datagram is counted."""
+
+    datagrams_sent = datagrams_received = 0
+
+    def dial(self, peer: int) -> None:
+        pass
+
+    def flush(self) -> None:
+        pass
+
+    async def close(self) -> None:
+        pass
+
+
+class StockCarrier(Carrier):
     """A carrier that uses the unmodified asyncio `connect` and `serve` of aioquic, with one stream per peer.
 
     Messages are read from the protocol's events, the faster of the library's two interfaces.
@@ -138,7 +155,7 @@ class StreamCarrier(StockCarrier):
             self._writers[peer].write(data)
 
 
-class UdpCarrier:
+class UdpCarrier(Carrier):
     """A carrier of bare UDP datagrams, without encryption, acknowledgement or ordering."""
 
     def __init__(self, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
@@ -164,15 +181,19 @@ class UdpCarrier:
             self._udp.send(data, self._addresses[peer])
 
 
-class StockNode(QuicBenchNode):
+class StockNode(LoadNode):
     """A node whose argument names its carrier."""
 
-    def _open_carrier(self, argument: str, identity: Identity, roster: Roster, folder: Path) -> Carrier:
+    def _open_endpoint(self, argument: str, identity: Identity, roster: Roster, folder: Path) -> Any:
         if argument == "udp":
             return UdpCarrier(identity, roster, self._on_message)
         if argument.endswith("+streams"):
             return StreamCarrier(identity, roster, self._on_message)
         return StockCarrier(identity, roster, self._on_message)
+
+    def _status(self) -> dict[str, Any]:
+        carrier: Any = self._endpoint
+        return {"connected": carrier.connected()}
 
 
 async def _main(folder: str, node: str, carrier: str) -> None:
@@ -180,4 +201,5 @@ async def _main(folder: str, node: str, carrier: str) -> None:
 
 
 if __name__ == "__main__":
-    (asyncio.run if sys.argv[3].endswith("+asyncio") else uvloop.run)(_main(*sys.argv[1:]))
+    name = json.loads(sys.argv[3])["carrier"]
+    (asyncio.run if name.endswith("+asyncio") else uvloop.run)(_main(sys.argv[1], sys.argv[2], name))

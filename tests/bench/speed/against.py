@@ -20,7 +20,7 @@ from core.lab.bench.harness import Rows, Run, alternate, scratch
 from core.lab.bench.installation import Installation, python_of
 from core.lab.bench.latency.measure import OpenVenue, measure_block, rows_of, swarm_client
 from core.lab.bench.rows import Row, row_of_any_pairs
-from core.lab.bench.speed.alone import measure_in_turns, speed_rows
+from core.lab.bench.speed.alone import Speed, measure_alone, speed_rows
 from core.lab.bench.speed.delays import FAR_MS, MEASURED_CYCLES, NEAR_MS, LinkSpeeds, delay_rows, over_links
 from core.lab.bench.speed.live_delays import TOGGLES, LivePlan, live_rows
 from core.lab.bench.speed.stepped import Settings, sized
@@ -47,6 +47,20 @@ ALONE: Final[dict[str, tuple[str, Settings, range]]] = {
 LIVE: Final = {"live": "auto", "bft-live": "bft"}
 """Consensus mode of each case that counts message delays on a live market."""
 LATENCY_BARS: Final = 10
+
+
+async def measure_in_turns(
+    run: Run, sides: Sequence[tuple[Installation, Settings]], cycles: range, rounds: int
+) -> list[list[Speed]]:
+    """Start a swarm of each side in each round, and return each side's speeds in `cycles`. Raises SessionError."""
+
+    async def measure(installation: Installation, settings: Settings) -> Speed:
+        (speed,) = await measure_alone(installation, settings, [cycles])
+        run.say(f"{installation.name}: {speed.period_ms:.1f} ms per cycle, {speed.fill_ms:.1f} ms to the fill")
+        return speed
+
+    turns = {index: partial(measure, *side) for index, side in enumerate(sides)}
+    return list((await alternate(turns, rounds, warm_up=False)).values())
 
 
 def check_same_python(other: Installation) -> None:

@@ -18,13 +18,23 @@ from core.lab.bench.harness import Run
 from core.lab.bench.installation import Installation
 from core.lab.bench.rows import Row, row_of_any_pairs
 from core.lab.bench.speed.stepped import Settings, SteppedSwarm, stepped_swarm
-from core.lab.bench.swarm import total_cpu_s
+from core.lab.bench.swarm import cpu_by_process
+from core.session.process.process_care import processor_s
+from core.session.store import Session, SessionError
 
 MEASURED_CYCLES: Final = range(150, 550)
 """The cycles that count. The earlier ones warm the swarm up."""
 NO_LIMIT_CYCLES: Final = 1_000_000
 POLL_S: Final = 0.01
 """Shorter than a cycle, so that the CPU time is read soon after a cycle is reported."""
+
+
+def total_cpu_s(session: Session) -> float:
+    """Return the CPU seconds that the swarm's processes and their supervisor have used so far."""
+    status = session.running()
+    if status is None:
+        raise SessionError(f"session {session.directory} is no longer running")
+    return processor_s(status.supervisor_pid) + sum(cpu_by_process(session).values())
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,12 +18,12 @@ from typing import Final
 from core.lab.bench.harness import Rows, alternate, scratch
 from core.lab.bench.installation import TIMEOUT_S, Installation
 from core.lab.bench.rows import Figure
-from core.lab.bench.screen import Screen
 from core.lab.bench.swarm import START_TIMEOUT_S
 from core.observe.recorder.recording import SessionRecording
 from core.session.registry.stranded import stop_swarm
 from core.session.store import Session, SessionError
 from kernels import cache
+from tests.bench.screen import OperatedScreen
 
 DRAWN_CYCLE: Final = b"Time per stage"
 """The title that the monitor's first screen gives its table of stages once that table has a cycle."""
@@ -49,7 +49,7 @@ async def measure_monitor_start(installation: Installation) -> dict[str, float]:
     """Time `tradetui monitor` with a new swarm, until it draws a cycle (`drawn_cycle`). Raises SessionError."""
     with scratch() as folder:
         session = Session(folder / "session")
-        screen = Screen(session, installation=installation)
+        screen = OperatedScreen(session, installation=installation)
         began_s = time.perf_counter()
         screen.start(installation.command("tui.entry", "monitor", f"--session={session.directory}"))
         try:

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from core.lab.bench.consensus.cluster import ConsensusCluster, running_cluster
 from core.lab.bench.consensus.measure import bench_consensus
 from core.lab.bench.harness import Run
 from core.lab.bench.worker import ClusterError
@@ -19,6 +18,7 @@ from core.session.store import OPERATOR_ID
 from net.consensus.epoch import Epoch, make_epoch, sign_change, sign_switch
 from net.consensus.membership import Member, Membership, decode_membership
 from net.messages import Mode
+from tests.support.net.consensus_processes import OperatedCluster, running_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
@@ -38,7 +38,7 @@ def running_epoch(status: dict[str, Any]) -> Epoch:
     )
 
 
-async def switch(cluster: ConsensusCluster, node: int, mode: str) -> None:
+async def switch(cluster: OperatedCluster, node: int, mode: str) -> None:
     """Have `node` submit a signed switch to `mode`, unless it runs. Raises ClusterError if the epoch ends meanwhile."""
     epoch = running_epoch(await cluster.ask(node, do="status"))
     if Mode[mode] is not epoch.mode:
@@ -46,7 +46,7 @@ async def switch(cluster: ConsensusCluster, node: int, mode: str) -> None:
         await cluster.ask(node, do="switch", mode=mode, author=order.author, signature=order.signature.hex())
 
 
-async def submit(cluster: ConsensusCluster, ids: list[int], dice: random.Random) -> None:
+async def submit(cluster: OperatedCluster, ids: list[int], dice: random.Random) -> None:
     """Have `ids` decided, as a client that tries another node where one is gone; each counts once whatever it takes."""
     missing = ids
     for _ in range(200):
@@ -117,7 +117,7 @@ def test_five_hundred_switches_under_load_while_nodes_are_killed(tmp_path: Path)
 class Trading:
     """A load that never stops: bursts of a tenth of a second, at whoever leads."""
 
-    def __init__(self, cluster: ConsensusCluster) -> None:
+    def __init__(self, cluster: OperatedCluster) -> None:
         self._cluster = cluster
         self.decided = 0
         self._stopped = False
@@ -153,7 +153,7 @@ class Trading:
         await self._task
 
 
-def change_that_adds(cluster: ConsensusCluster, node: int, status: dict[str, Any]) -> bytes:
+def change_that_adds(cluster: OperatedCluster, node: int, status: dict[str, Any]) -> bytes:
     """The operator's word that `node` votes from now on."""
     key = next(entry.public_key for entry in cluster.roster.of_role("node") if entry.id == node)
     epoch = running_epoch(status)

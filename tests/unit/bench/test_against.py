@@ -18,14 +18,14 @@ from core.lab.bench.installation import Installation
 from core.lab.bench.latency.measure import Client
 from core.lab.bench.published.page import sections_of
 from core.lab.bench.rows import Row
-from core.lab.bench.screen import Screen
-from core.lab.bench.speed import alone, delays, live_delays
+from core.lab.bench.speed import delays, live_delays
 from core.lab.bench.speed.alone import Speed, speed_of
 from core.lab.bench.speed.live_steps import LiveStep
 from core.lab.bench.speed.stepped import Settings, SteppedSwarm
 from core.model.toggles import parse_toggles
 from core.session.store import Session, SessionError
 from tests.bench.commands.swarms import CASES
+from tests.bench.screen import OperatedScreen
 from tests.bench.speed import against, simultaneous
 from tests.bench.speed.simultaneous import Efficiency
 
@@ -80,7 +80,7 @@ def test_a_stalled_swarm_ends_the_comparison(monkeypatch: pytest.MonkeyPatch) ->
 @pytest.mark.filterwarnings("ignore:.*use of forkpty:DeprecationWarning")  # The other thread is pytest-xdist's.
 def test_a_monitor_that_exits_is_not_waited_for(tmp_path: Path) -> None:
     async def wait() -> None:
-        screen = Screen(Session(tmp_path))
+        screen = OperatedScreen(Session(tmp_path))
         screen.start([sys.executable, "-c", ""])
         try:
             await screen.wait_for(b"never", 60.0)
@@ -119,7 +119,7 @@ def synthetic(monkeypatch: pytest.MonkeyPatch) -> None:
     async def measure_monitor_start(installation: Installation) -> dict[str, float]:
         return {"drawn_cycle": seconds(installation)}
 
-    monkeypatch.setattr(alone, "measure_alone", measure_alone)
+    monkeypatch.setattr(against, "measure_alone", measure_alone)
     monkeypatch.setattr(delays, "measure_alone", measure_alone)
     monkeypatch.setattr(live_delays, "measure_steps", measure_steps)
     monkeypatch.setattr(simultaneous, "measure_pair", measure_pair)

@@ -1,4 +1,4 @@
-"""A cluster of consensus processes on loopback that benchmarks and tests can start, command, kill and restart."""
+"""A cluster of consensus processes on loopback that a benchmark can start, command, kill and restart."""
 
 from __future__ import annotations
 
@@ -12,11 +12,6 @@ from typing import Any
 
 from core.lab.bench.cluster import Cluster
 from core.lab.bench.worker import ClusterError
-from core.session.store import OPERATOR_ID
-from net.identity import Identity, RosterEntry
-
-SPARES = 2
-"""Number of extra nodes that have a key and an address but are not initial members."""
 
 Statuses = dict[int, dict[str, Any]]
 
@@ -26,9 +21,7 @@ class ConsensusCluster(Cluster):
 
     def __init__(self, folder: Path, nodes: int, mode: str, durability: str, settings: dict[str, Any]) -> None:
         self.nodes = nodes
-        self.operator = Identity.load_or_create(folder / "keys" / "operator.key", OPERATOR_ID)
-        operator = RosterEntry(OPERATOR_ID, "operator", "operator", self.operator.public_key)
-        super().__init__(folder, nodes + SPARES, "core.lab.bench.consensus.node", (operator,))
+        super().__init__(folder, nodes, "core.lab.bench.consensus.node")
         config = {"nodes": nodes, "mode": mode, "durability": durability, "settings": settings}
         (folder / "bench.json").write_text(json.dumps(config), encoding="utf-8")
 

@@ -22,8 +22,7 @@ import uvloop
 from core.lab.bench.worker import answer_commands
 from core.session.process.process_care import end_process, tune_garbage_collection
 from core.session.process.waiting import wait_until
-from net.consensus.epoch import SwitchOrder
-from net.consensus.membership import Membership, encode_membership
+from net.consensus.membership import Membership
 from net.consensus.payload_batch import payloads_of
 from net.consensus.replica.core import Replica
 from net.consensus.replica.incarnation import claim_incarnation
@@ -124,7 +123,6 @@ class BenchNode:
         self._load: Load | None = None
         self._last_commit_s = 0.0
         self.signatures = 0
-        self.restored_at = 0
         identity = Identity.load_or_create(folder / "keys" / f"node-{node}.key", node)
         roster = Roster.load(folder / "roster.toml")
         entry = roster.get(node)
@@ -186,7 +184,6 @@ class BenchNode:
         return self._state.to_bytes()
 
     def restore(self, index: int, state: bytes) -> None:
-        self.restored_at = index
         self._state.restore(state)
 
     def leader_changed(self, leader: int | None, term: int) -> None: ...
@@ -218,36 +215,15 @@ class BenchNode:
             case "load":
                 return await self._run_load(command)
             case "propose":
-                ids = [int(number) for number in command["ids"]]
-                self._shell.propose([_ID.pack(number) + bytes(PAYLOAD_BYTES - _ID.size) for number in ids])
-                return {}
-            case "decided":
-                return {"missing": [number for number in command["ids"] if number not in self._state.seen]}
-            case "switch":
-                order = SwitchOrder(Mode[command["mode"]], command["author"], bytes.fromhex(command["signature"]))
-                self._shell.switch_mode(order)
-                return {}
-            case "change":
-                self._shell.change_membership(bytes.fromhex(command["change"]))
+                self._shell.propose([_ID.pack(number) + bytes(PAYLOAD_BYTES - _ID.size) for number in command["ids"]])
                 return {}
         raise ValueError(f"unknown command {command}")
 
     def _status(self) -> dict[str, Any]:
-        status = self._replica.status()
-        epoch = self._replica.running_epoch
         return {
             "is_leader": self._replica.log.is_leader,
-            "mode": status.mode.name,
-            "epoch": status.epoch,
-            "commit_index": status.commit_index,
-            "restored_at": self.restored_at,
-            "voters": status.voters,
+            "epoch": self._replica.status().epoch,
             "decided": len(self._state.seen),
-            "chain": self._state.chain.hex(),
-            "base_index": epoch.base_index,
-            "base_digest": epoch.base_digest.hex(),
-            "hint": epoch.leader_hint,
-            "membership": encode_membership(epoch.membership).hex(),
             "last_commit_s": self._last_commit_s,
         }
 
@@ -277,12 +253,12 @@ class BenchNode:
         }
 
 
-async def _main(folder: Path, node: int) -> None:
-    body = BenchNode(folder, node)
+async def serve(kind: type[BenchNode]) -> None:
+    body = kind(Path(sys.argv[1]), int(sys.argv[2]))
     await body.start()
     tune_garbage_collection()
     await answer_commands(body.answer)
 
 
 if __name__ == "__main__":
-    uvloop.run(_main(Path(sys.argv[1]), int(sys.argv[2])))
+    uvloop.run(serve(BenchNode))

@@ -16,28 +16,31 @@ class Gain:
     """One line of the table."""
 
     title: str
-    conditions: Mapping[str, str]
-    """The condition in words, by the name of the row measured under it. The first row that exists is shown."""
+    row: str
+    """The name of the row that was measured under the condition."""
+    condition: str
     figure: str = ""
     """What that row timed, unless it is the cycle."""
 
 
 GAINS: Final = {
-    "b": Gain("batching", {"b: cycle, 20 instruments": "many proposals (20 instruments)"}),
-    "s": Gain("Cap'n Proto", {"s: cycle, link rate 1 Mbit/s": "a narrow link (1 Mbit/s)"}),
-    "m": Gain("Raft, or auto with the others on", {"m: cycle, link delay 4 ms": "nodes that you trust (4 ms apart)"}),
-    "o": Gain("optimistic execution", {"o: cycle, link delay 4 ms": "distant nodes (4 ms apart)"}),
-    "p": Gain("parallel orders", {"p: cycle, venue latency 20 ms": "a slow venue (20 ms)"}),
-    "c": Gain("asynchronous confirmation", {"c: cycle, venue latency 3 ms": "a venue that takes time (3 ms)"}),
-    "d": Gain("pruned DTW search", {"d: cycle, 40,000 patterns": "a large library (40,000 patterns)"}),
+    "b": Gain("batching", "b: cycle, 20 instruments", "many proposals (20 instruments)"),
+    "s": Gain("Cap'n Proto", "s: cycle, link rate 1 Mbit/s", "a narrow link (1 Mbit/s)"),
+    "m": Gain("Raft, or auto with the others on", "m: cycle, link delay 4 ms", "nodes that you trust (4 ms apart)"),
+    "o": Gain("optimistic execution", "o: cycle, link delay 4 ms", "distant nodes (4 ms apart)"),
+    "p": Gain("parallel orders", "p: cycle, venue latency 20 ms", "a slow venue (20 ms)"),
+    "c": Gain("asynchronous confirmation", "c: cycle, venue latency 3 ms", "a venue that takes time (3 ms)"),
+    "d": Gain("pruned DTW search", "d: cycle, 40,000 patterns", "a large library (40,000 patterns)"),
     "x": Gain(
         "stream multiplexing",
-        {"x: p99 of a round, 200 rounds/s, delay=20ms,loss=1%": "packet loss (1 %, 20 ms apart, 200 rounds/s)"},
+        "x: p99 of a round, 200 rounds/s, delay=20ms,loss=1%",
+        "packet loss (1 %, 20 ms apart, 200 rounds/s)",
         figure="p99 of a round",
     ),
     "z": Gain(
         "0-RTT",
-        {"z: first response after a restart, delay=20ms": "reconnects (20 ms apart)"},
+        "z: first response after a restart, delay=20ms",
+        "reconnects (20 ms apart)",
         figure="median time to reconnect",
     ),
 }
@@ -56,9 +59,9 @@ def gains_of(rows: Mapping[str, Row]) -> list[str]:
     lines = []
     for key, gain in GAINS.items():
         alone = rows.get(f"toggle.{key}")
-        name = next(filter(rows.__contains__, gain.conditions), "")
-        if alone or name:
-            cells = _cell(alone), _cell(rows.get(name), gain.figure), gain.conditions.get(name, "")
+        with_others = rows.get(gain.row)
+        if alone or with_others:
+            cells = _cell(alone), _cell(with_others, gain.figure), gain.condition if with_others else ""
             lines.append(f"| `{key}` {gain.title} | {' | '.join(cells)} |")
     if all_on := next(filter(None, map(rows.get, _ALL_ON_ROWS)), None):
         lines.append(f"| `9` all on, for nodes that you trust | {_cell(all_on)} | | |")

@@ -6,7 +6,7 @@ import asyncio
 import json
 import time
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final
 
@@ -23,8 +23,9 @@ P50, P99 = Figure("p50", "ms"), Figure("p99", "ms")
 
 
 @asynccontextmanager
-async def running_nodes(module: str, argument: str) -> AsyncIterator[Cluster]:
-    """Start four workers of `module`, and yield them once node 0, the leader, is connected to the others."""
+async def running_nodes(module: str = NODE, **settings: Any) -> AsyncIterator[Cluster]:
+    """Start four workers with these transport settings, and yield them once node 0 is connected to the others."""
+    argument = json.dumps(settings)
     with scratch() as folder:
         async with Cluster(folder, 4, module) as cluster:
             for node in (1, 2, 3, 0):  # Node 0 is last, because a stock client does not retry a failed connection.
@@ -37,16 +38,11 @@ async def running_nodes(module: str, argument: str) -> AsyncIterator[Cluster]:
             yield cluster
 
 
-def running(**settings: Any) -> AbstractAsyncContextManager[Cluster]:
-    """Start four nodes on our endpoint, with these transport settings."""
-    return running_nodes(NODE, json.dumps(settings))
-
-
 async def multiplexing(run: Run, rounds: int) -> list[Row]:
     """Compare round latency on multiplexed streams and on one stream, at a fixed rate over lossy, delayed links."""
     run.say(f"measuring stream multiplexing at {PACED_PER_S:g} rounds/s, with injected link faults: {BAD_LINK}")
-    offer = {"do": "offered", "per_s": PACED_PER_S, "seconds": PACED_S, "policy": "off"}
-    async with running(links=BAD_LINK, multiplexing=True) as many, running(links=BAD_LINK) as one:
+    offer = {"do": "paced", "per_s": PACED_PER_S, "seconds": PACED_S}
+    async with running_nodes(links=BAD_LINK, multiplexing=True) as many, running_nodes(links=BAD_LINK) as one:
         found = await alternate({cluster: partial(cluster.ask, 0, **offer) for cluster in (many, one)}, rounds)
         lost = [(await cluster.ask(0, do="status"))["datagrams_lost"] for cluster in (many, one)]
     run.say(f"in the two multiplexing runs, node 0 lost {lost[0]} and {lost[1]} datagrams to injected packet loss")

@@ -9,14 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from itertools import pairwise
 from statistics import fmean
 from typing import Final
 
 from core.exchanges.local.events import VenueEvent
 from core.exchanges.local.journal import journal_path, read_events
-from core.lab.bench.harness import Run, alternate
 from core.lab.bench.installation import Installation
 from core.lab.bench.rows import Row, row_of_any_pairs
 from core.lab.bench.speed.fills import times_to_fill_ms
@@ -67,20 +65,6 @@ async def measure_alone(installation: Installation, settings: Settings, blocks: 
         records = await swarm.block(blocks[-1][-1] + TRAILING_CYCLES - swarm.cycles)
         events = list(read_events(journal_path(swarm.session.directory / "venue")))
     return [speed_of([record for record in records if record.cycle in block], events) for block in blocks]
-
-
-async def measure_in_turns(
-    run: Run, sides: Sequence[tuple[Installation, Settings]], cycles: range, rounds: int
-) -> list[list[Speed]]:
-    """Start a swarm of each side in each round, and return each side's speeds in `cycles`. Raises SessionError."""
-
-    async def measure(installation: Installation, settings: Settings) -> Speed:
-        (speed,) = await measure_alone(installation, settings, [cycles])
-        run.say(f"{installation.name}: {speed.period_ms:.1f} ms per cycle, {speed.fill_ms:.1f} ms to the fill")
-        return speed
-
-    turns = {index: partial(measure, *side) for index, side in enumerate(sides)}
-    return list((await alternate(turns, rounds, warm_up=False)).values())
 
 
 def speed_rows(prefix: str, ours: Sequence[Speed], against: str, theirs: Sequence[Speed]) -> list[Row]:
