@@ -5,8 +5,10 @@ Names of threads, stages and places come from the measured program, so they are 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
+from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
@@ -109,6 +111,38 @@ class TracedCycle(msgspec.Struct, frozen=True):
     """The processes whose system gave no scheduler statistics, so that `NEED_SCHEDSTAT` could not be detected."""
     without_syscall: tuple[str, ...] = ()
     """The processes whose system did not show their system calls, so that `NEED_SYSCALL` may have been missed."""
+
+
+@lru_cache(maxsize=8)  # A screen reads the rows of one slow and one usual cycle for every frame.
+def _unpack_rows(packed: bytes, row_type: type) -> Any:
+    return msgspec.msgpack.decode(zlib.decompress(packed), type=tuple[row_type, ...])  # type: ignore[valid-type]
+
+
+class _PackedRows(Sequence[Any]):
+    """Reads like a tuple of segments or stage calls, in a tenth of its memory."""
+
+    def __init__(self, rows: Sequence[Any], row_type: type) -> None:
+        self._packed = zlib.compress(msgspec.msgpack.encode(rows), level=1)
+        self._row_type = row_type
+
+    def __len__(self) -> int:
+        return len(_unpack_rows(self._packed, self._row_type))
+
+    def __getitem__(self, index: Any) -> Any:
+        return _unpack_rows(self._packed, self._row_type)[index]
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(_unpack_rows(self._packed, self._row_type))
+
+
+def compressed(traced: TracedCycle) -> TracedCycle:
+    """Return `traced` with its rows compressed, for a client that keeps hundreds of traces and shows few.
+
+    To encode the result with msgspec, pass `enc_hook=tuple`.
+    """
+    path = _PackedRows(traced.path, Segment)
+    others = _PackedRows(traced.others, Segment)
+    return msgspec.structs.replace(traced, path=path, others=others, stages=_PackedRows(traced.stages, StageCall))
 
 
 def slowest(traced: Iterable[TracedCycle], count: int = SLOWEST_KEPT) -> list[TracedCycle]:

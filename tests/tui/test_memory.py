@@ -8,6 +8,8 @@ import weakref
 import zlib
 from dataclasses import replace
 
+from core.model.traced_cycles import compressed
+from core.observe.client.slow_cycle_trace import slow_cycle_trace
 from core.observe.report.results.conclusion import conclusion_text
 from core.timing.stacks import SESSION_FILE, flame_of_session
 from tests.support.cycle_profile import files_of
@@ -56,6 +58,24 @@ def test_past_views_share_one_copy_of_their_profile():
     assert [history.at(position).profile for position in range(3)] == [None, profile, profile]
     assert len({id(packed_profile) for _, packed_profile, _ in history._packed}) == 2
     assert packed_objects(replace(view, profile=profile)) == packed_objects(view)
+
+
+def test_compressed_traces_are_shown_and_exported_alike():
+    async def body(app, client, pilot):
+        client.freeze_snapshot()
+        traced = client.fixed.traced
+        await pilot.press("6", "W")
+        shown = await settle(app, pilot)
+        assert "critical path" in shown
+        client.fixed = replace(client.fixed, traced=tuple(map(compressed, traced)))
+        app.screen.selection.is_selected = False
+        await settle(app, pilot)
+        await pilot.press("W")
+        assert await settle(app, pilot) == shown
+        assert app.screen.selection.shown.trace in client.fixed.traced
+        assert slow_cycle_trace(client.fixed.traced) == slow_cycle_trace(traced)
+
+    drive(SIZES[0], body)
 
 
 def test_the_lines_of_a_closed_dialog_are_freed():

@@ -12,7 +12,7 @@ import msgspec
 
 from core.market.live.quiet_period import QUIET
 from core.model.records import EventRow, Severity
-from core.model.traced_cycles import TracedCycle, worth_keeping
+from core.model.traced_cycles import TracedCycle, compressed, worth_keeping
 from core.observe.client.evidence import MemberEvidence
 from core.observe.client.pushes import SwarmNews
 from core.timing.causes.critical_path import CriticalPath, on_leaders_clock
@@ -64,7 +64,7 @@ class SwarmTracer:
                         self._warn(f"a slow cycle cannot be explained, because a member's trace is malformed: {error}")
 
     def forget(self, cycles: Container[int]) -> None:
-        """Free the traces of `cycles`, which the caller has stored. Each takes about 40 kB."""
+        """Free the traces of `cycles`, which the caller has stored."""
         self._news.traced = tuple(each for each in self._news.traced or () if each.cycle not in cycles)
 
     def _warn(self, text: str) -> None:
@@ -106,5 +106,5 @@ class SwarmTracer:
                 without_syscall=tuple(names[process] for process, each in excerpts.items() if not each.has_syscall),
             )
             traced = self._explainer.explain(bare, choice, path, finder.others(path, cycle.end_ns))
-            self._news.traced = worth_keeping((*(self._news.traced or ()), traced))
+            self._news.traced = worth_keeping((*(self._news.traced or ()), compressed(traced)))
             await asyncio.sleep(0)  # Each cycle takes milliseconds, and a monitor must keep drawing.

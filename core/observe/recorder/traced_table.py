@@ -82,9 +82,9 @@ def store_traced(database: duckdb.DuckDBPyConnection, traced: Iterable[TracedCyc
 
 def _row(traced: TracedCycle) -> dict[str, Any]:
     """Return a cycle's value for each column, with URLs masked: a task or thread may be named after one."""
-    packed = msgspec.msgpack.encode(traced)
+    packed = msgspec.msgpack.encode(traced, enc_hook=tuple)
     if b"://" in packed:
-        traced = msgspec.convert(mask_values(msgspec.to_builtins(traced)), TracedCycle)
+        traced = msgspec.convert(mask_values(msgspec.to_builtins(traced, enc_hook=tuple)), TracedCycle)
         packed = msgspec.msgpack.encode(traced)
     verdict = traced.verdict or _NO_VERDICT
     return {

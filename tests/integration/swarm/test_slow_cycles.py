@@ -54,5 +54,6 @@ def test_members_report_what_their_system_hides_although_the_monitors_does_not(t
 
             swarm.client.trace_slow_cycles()
             await until(is_reported, 120, "a trace with the limits of every process")
+            assert not any(isinstance(each.others, tuple) for each in swarm.snapshot().traced), "kept uncompressed"
 
     asyncio.run(watch())

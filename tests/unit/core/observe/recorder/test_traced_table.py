@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import duckdb
 import pytest
 
-from core.model.traced_cycles import CycleCause, worth_keeping
+from core.model.traced_cycles import CycleCause, compressed, worth_keeping
 from core.observe.client.slow_cycles import SwarmTracer
 from core.observe.recorder import traced_table
 from core.observe.recorder.process import Recorder, complete_recording
@@ -159,3 +159,9 @@ def test_something_else_in_place_of_the_table_is_refused(path, kind, message):
     alter(path, f"CREATE {kind} Traced_Cycles AS SELECT 1 AS cycle")
     with pytest.raises(RecordingError, match=message):
         last_snapshot(path)
+
+
+@pytest.mark.parametrize("thread", ["writer", "https://ann:secret@example.org/feed"])
+def test_a_compressed_trace_is_stored_like_the_original(thread):
+    original = slow(5, thread=thread)
+    assert traced_table._row(compressed(original))["trace"] == traced_table._row(original)["trace"]
