@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from enum import IntEnum
-from typing import NamedTuple
 
 
 class Cut(IntEnum):
@@ -44,20 +42,9 @@ class Cut(IntEnum):
     STOP_TOO_SMALL = 15
     """Nothing was bought, because at its stop the position would be below the venue's minimum order."""
 
-
-class TradeCut(NamedTuple):
-    """A reduction of an instrument's target position or order by the rule `cut`."""
-
-    instrument: int
-    cut: Cut
-
-
-def cut_masks(cuts: Iterable[TradeCut]) -> dict[int, int]:
-    """Return a bit mask of `Cut` codes for each instrument that has any; code k is bit k - 1."""
-    masks: dict[int, int] = {}
-    for instrument, cut in cuts:
-        masks[instrument] = masks.get(instrument, 0) | 1 << (cut - 1)
-    return masks
+    @property
+    def bit(self) -> int:
+        return 1 << (self - 1)
 
 
 def cuts_in(mask: int) -> list[int]:

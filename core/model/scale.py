@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from decimal import ROUND_HALF_EVEN, Decimal, InvalidOperation
-from typing import Any
 
 from core.model.market.spec import MarketSpec
 
@@ -68,21 +67,6 @@ class DecimalScale:
         return int((value / self.step).to_integral_value(ROUND_HALF_EVEN))
 
 
-class _EachItsOwn(DecimalScale):
-    """Stands in for a market's common tick or lot size if its instruments have none. Any use raises AttributeError."""
-
-    __slots__ = ()
-
-    def __init__(self) -> None:
-        """Leave the step unset."""
-
-    def __getattr__(self, name: str) -> Any:
-        raise AttributeError(
-            "tick and lot sizes differ by instrument in this market: use `ticks[instrument]` and `lots[instrument]` "
-            "instead of `tick` and `lot`"
-        )
-
-
 @dataclass(frozen=True, slots=True)
 class MarketScale:
     """The instruments of a market and the steps of their prices (ticks), quantities (lots) and cash (quanta).
@@ -91,23 +75,14 @@ class MarketScale:
     """
 
     instruments: tuple[str, ...]
-    tick: DecimalScale
-    """Tick size shared by all instruments. If they differ, use `ticks`."""
-    lot: DecimalScale
     quantum: DecimalScale
-    quote_asset: str = "USD"
-    index: dict[str, int] = field(default_factory=dict)
-    ticks: tuple[DecimalScale, ...] = ()
-    """Tick size by instrument; defaults to `tick` for all."""
-    lots: tuple[DecimalScale, ...] = ()
-    order_lots: tuple[int, ...] = ()
-    """By instrument, the number of lots that an order's quantity must be a multiple of; defaults to 1."""
-
-    def __post_init__(self) -> None:
-        count = len(self.instruments)
-        object.__setattr__(self, "ticks", self.ticks or (self.tick,) * count)
-        object.__setattr__(self, "lots", self.lots or (self.lot,) * count)
-        object.__setattr__(self, "order_lots", self.order_lots or (1,) * count)
+    quote_asset: str
+    index: dict[str, int]
+    ticks: tuple[DecimalScale, ...]
+    """Tick size by instrument."""
+    lots: tuple[DecimalScale, ...]
+    order_lots: tuple[int, ...]
+    """By instrument, the number of lots that an order's quantity must be a multiple of."""
 
     def order_step(self, instrument: int) -> Decimal:
         return self.lots[instrument].step * self.order_lots[instrument]
@@ -138,7 +113,7 @@ class MarketScale:
             )
         index = {name: i for i, name in enumerate(names)}
         quantum = DecimalScale(worth.pop())
-        return cls(names, _shared(ticks), _shared(lots), quantum, quote_asset, index, ticks, lots, tuple(order_lots))
+        return cls(names, quantum, quote_asset, index, ticks, lots, tuple(order_lots) or (1,) * len(names))
 
 
 def scale_of(spec: MarketSpec) -> MarketScale:
@@ -150,7 +125,3 @@ def _scales(size: str | float | Sequence[str | float], count: int) -> tuple[Deci
         return (DecimalScale(size),) * count
     made = {each: DecimalScale(each) for each in dict.fromkeys(size)}
     return tuple(made[each] for each in size)
-
-
-def _shared(scales: tuple[DecimalScale, ...]) -> DecimalScale:
-    return scales[0] if all(scale.step == scales[0].step for scale in scales) else _EachItsOwn()

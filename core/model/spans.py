@@ -45,11 +45,7 @@ INDEX: Final[dict[str, int]] = {name: i for i, name in enumerate(NAMES)}
 
 
 def _depth(name: str) -> int:
-    depth = 0
-    while name != ROOT:
-        name = PARENT[name]
-        depth += 1
-    return depth
+    return 0 if name == ROOT else 1 + _depth(PARENT[name])
 
 
 DEPTH: Final[tuple[int, ...]] = tuple(_depth(name) for name in NAMES)

@@ -185,11 +185,6 @@ class TradeChanges:
         return tuple(sorted(found, key=lambda each: (rank.get(each.kind, len(rank)), -each.count, each.reason)))
 
 
-def known_changes() -> list[ChangeCount]:
-    """Return every reason that this release can explain, each with a count of 0."""
-    return [ChangeCount(kind, reason, 0) for kind, reason in _EXPLANATIONS]
-
-
 def kind_of_veto(reason: str) -> str:
     """Classify a `Veto` by its name: `VETOED` if it comes from a node's own checks, otherwise `DENIED`."""
     return VETOED if (VETOED, reason) in _EXPLANATIONS else DENIED

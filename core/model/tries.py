@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from core.model.text.plain_text import counted
+
 NOT_A_SANDBOX = (
     "--try runs both functions in a forked copy that refuses connections and file writes made from Python. "
     "This is not a sandbox: native code can evade it."
@@ -69,7 +71,7 @@ class TryResult:
             return "speed unknown: no call was timed"
         times = f"{_duration(self.old_ms)} → {_duration(self.new_ms)} per call"
         if self.ratio_lo is None or self.ratio_hi is None:
-            return f"speed unknown: {_ratio(self.ratio)}× in only {_calls(self.timed_calls)}, {times}"
+            return f"speed unknown: {_ratio(self.ratio)}× in only {counted(self.timed_calls, 'call')}, {times}"
         verdict = "no clear difference in speed" if self.speed == "no clear difference" else self.speed
         return f"{verdict}: {_ratio(self.ratio)}× ({_ratio(self.ratio_lo)}–{_ratio(self.ratio_hi)}), {times}"
 
@@ -88,17 +90,18 @@ class TryResult:
     def equality_words(self) -> str:
         """Describe the comparison, such as `no difference in 120 calls`."""
         within = f" (tolerance {self.tolerance:g})" if self.tolerance else ""
+        calls = counted(self.calls, "call")
         if self.equal is None:
             return "equality unknown: no call was compared"
         if self.equal:
-            return f"no difference in {_calls(self.calls)}{within}"
-        return f"differs in {self.differing_calls:,} of {_calls(self.calls)}{within}; first: {self.first_difference}"
+            return f"no difference in {calls}{within}"
+        return f"differs in {self.differing_calls:,} of {calls}{within}; first: {self.first_difference}"
 
     def caveats(self) -> list[str]:
         """Return one line for each reason why calls were not compared, and for each note."""
         return [
-            *(f"{_calls(count)} not compared: {reason}" for reason, count in self.not_compared),
-            *(f"{_calls(count)}: {note}" for note, count in self.notes),
+            *(f"{counted(count, 'call')} not compared: {reason}" for reason, count in self.not_compared),
+            *(f"{counted(count, 'call')}: {note}" for note, count in self.notes),
         ]
 
     def lines(self) -> list[str]:
@@ -120,10 +123,6 @@ class TryResult:
         if self.equal is None:
             return f"{self.new} has not been compared with {self.old} in any call"
         return "" if self.equal else f"{self.new} {self.equality_words()}"
-
-
-def _calls(count: int) -> str:
-    return "1 call" if count == 1 else f"{count:,} calls"
 
 
 def _ratio(value: float) -> str:

@@ -10,7 +10,7 @@ from core.commands.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP, add_set
 from core.commands.usage.overview import GROUPS
 from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, word_of
-from core.model.trade_changes import CUT, NOT_SENT, REJECTED, UNFILLED, known_changes
+from core.model.trade_changes import _EXPLANATIONS, CUT, NOT_SENT, REJECTED, UNFILLED, ChangeCount
 from core.session.settings import ENVIRONMENT_PREFIX, RETIRED_SETTINGS, Settings
 from core.session.settings.risk_limits import STRATEGY_DEFAULTS
 from tui.cli.commands import build_parser
@@ -83,7 +83,8 @@ def monitor_page() -> str:
         lines.append(f"| {'&emsp;' * depth}`{name}` | {_sentence(MEANING[name])} |")
     lines += ["", "## Why an order is not sent", "", _CHANGES, ""]
     lines += ["| outcome | reason | meaning | see |", "|---|---|---|---|"]
-    for change in sorted(known_changes(), key=lambda each: _OUTCOMES.index(each.word)):
+    changes = [ChangeCount(kind, reason, 0) for kind, reason in _EXPLANATIONS]
+    for change in sorted(changes, key=lambda each: _OUTCOMES.index(each.word)):
         settings = ", ".join(f"`{name}`" for name in change.setting.split(", ") if name)
         lines.append(f"| {change.word} | {change.reason} | {_sentence(change.meaning)} | {settings} |")
     lines += ["", "## Glossary", "", "| word | |", "|---|---|"]

@@ -174,21 +174,13 @@ def decimal_places(values: NDArray[np.float64], most: int) -> int | None:
     return next((places for places in range(most + 1) if _is_exact(values, places)), None)
 
 
-def exact_places(values: NDArray[np.float64]) -> NDArray[np.bool_]:
-    """Return bool [PLACES_MOST + 1], where item k is whether k decimal places represent all the values exactly.
-
-    Results for separate parts of the data can be combined with `&`.
-    """
-    return np.array([_is_exact(values, places) for places in range(PLACES_MOST + 1)])
-
-
 def _is_exact(values: NDArray[np.float64], places: int) -> bool:
     shifted = values * 10.0**places
     return bool(np.all(np.abs(shifted - np.round(shifted)) <= 4e-16 * np.abs(shifted) + 1e-12))
 
 
 def tick_size_of_parts(exact: NDArray[np.bool_], lowest: float, highest: float, bits: int = 45) -> float:
-    """Choose a tick size like `tick_size_for`, from the prices' `exact_places` and extremes.
+    """Choose a tick size from the prices' extremes. `exact[k]` is whether k decimal places represent all prices.
 
     The highest price, counted in ticks, fits in `bits` bits.
     """

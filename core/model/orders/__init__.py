@@ -116,9 +116,7 @@ class RefusedTransition(ValueError):
 
     def __init__(self, client_order_id: str, old: S, new: S, detail: str = "") -> None:
         super().__init__(f"order {client_order_id}: {old} -> {new} is refused{': ' if detail else ''}{detail}")
-        self.client_order_id = client_order_id
         self.old = old
-        self.new = new
 
 
 class InvalidOrder(ValueError):

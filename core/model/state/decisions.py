@@ -32,7 +32,7 @@ from core.model.state.entries import (
     OpenDecision,
     Withdrawal,
 )
-from core.model.state.limits import Limits, marked, reduces_only, veto_orders
+from core.model.state.limits import marked, reduces_only, veto_orders
 from core.model.state.order_requests import order_name, request_of
 from core.model.state.portfolio import ORDERS_IN_FLIGHT_MAX
 from core.model.state.remembered import RememberedValues
@@ -55,11 +55,9 @@ _DUPLICATE: Final = Veto.DUPLICATE.value
 
 
 class DecisionBooks(Books, Protocol):
-    """The fields of `core.model.state.machine.SwarmState` that decisions read or change."""
+    """The further fields of `core.model.state.machine.SwarmState` that decisions read or change."""
 
     membership: Membership
-    limits: Limits
-    trading: TradingState
     trading_change: TradingChange | None
     live_bars: AgreedBars | None
     decisions_committed: int

@@ -218,20 +218,20 @@ def _agreed_lots(books: EntryBooks, row: ProposalRow, *, close_ticks: int, conti
         return row.quantity + along
     # A halted instrument gets no order, but the halt may end long before the next close.
     is_new = books.tracks.latest.targets[at] * row.target <= 0
-    if not (is_new and _grid(books, at).is_stopped) or at in books.shortfalls.drained:
+    if not (is_new and grid_at(books, at).is_stopped) or at in books.shortfalls.drained:
         return 0
     opening_lots = min(abs(row.target), books.limits.order_notional_max // close_ticks)
     held_lots: int = books.portfolio.positions.item(at)
     return opening_lots - (held_lots if row.target > 0 else -held_lots)
 
 
-def _grid(books: EntryBooks, at: int) -> OrderGrid:
+def grid_at(books: EntryBooks, at: int) -> OrderGrid:
     grids = books.venue_rules.grids
     return grids[at] if grids else OrderGrid(books.spec.order_lots[at])
 
 
 def _is_worth_an_order(books: EntryBooks, at: int, entry: _Entry, lots: int) -> bool:
-    grid = _grid(books, at)
+    grid = grid_at(books, at)
     lots -= lots % grid.order_lots
     return not is_remainder(lots, entry.target_lots) and grid.reaches_minimums(lots, entry.close_ticks)
 

@@ -156,7 +156,7 @@ class DecisionBatch:
     """Each row's bar at `step`, BAR_DTYPE[k]. On a recorded market they are needed only if a strategy sets its own
     limit prices, which would otherwise be taken as mark prices."""
     cuts: tuple[int, ...] = ()
-    """One mask of `core.model.cuts.cut_masks` per row; empty if nothing was cut. Only counted, never acted on."""
+    """One mask of `Cut.bit` values per row; empty if nothing was cut. Only counted, never acted on."""
     generation: int = 0
     """The only gateway generation that may send the orders (`core.model.state.generations`)."""
     deadline_ms: int = 0

@@ -5,58 +5,26 @@ from __future__ import annotations
 import hashlib
 from typing import Final, Protocol
 
-import numpy as np
-from numpy.typing import NDArray
-
 from core.model.rule_history import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
-from core.model.state.agreed_bars import AgreedBars
 from core.model.state.condition import InjectedCondition
-from core.model.state.due_targets import DueTargets
-from core.model.state.generations import Generations
-from core.model.state.last_exits import LastExits, exit_rows
-from core.model.state.limits import Limits, limit_values
-from core.model.state.portfolio import Portfolio
-from core.model.state.position_tracks import PositionTracks
-from core.model.state.remembered import RememberedValues
-from core.model.state.shortfalls import Shortfalls
-from core.model.state.signed_changes import TradingState, toggle_values
-from core.model.state.stops import StopOrders
-from core.model.state.venue_rules import VenueRules
+from core.model.state.decisions import DecisionBooks
+from core.model.state.last_exits import exit_rows
+from core.model.state.limits import limit_values
+from core.model.state.signed_changes import toggle_values
 from core.model.toggles import Toggles
-from net.consensus.membership import Membership, encode_membership
+from net.consensus.membership import encode_membership
 
 
-class HashedState(Protocol):
-    """The fields of `core.model.state.machine.SwarmState` that the hash covers."""
+class HashedState(DecisionBooks, Protocol):
+    """The further fields of `core.model.state.machine.SwarmState` that the hash covers."""
 
     chain: bytes
-    rules: int
     units: bytes
-    membership: Membership
-    generations: Generations
-    portfolio: Portfolio
-    last_report: int
-    decided_step: NDArray[np.int64]
-    marks: NDArray[np.int64]
-    cycles_decided: int
-    live_bars: AgreedBars | None
-    tracks: PositionTracks
-    due_targets: DueTargets
-    last_exits: LastExits
-    shortfalls: Shortfalls
-    kept_lots: dict[int, int]
-    rested_steps: dict[int, int]
-    late_fills: dict[int, int]
-    stops: StopOrders
-    remembered: RememberedValues
-    venue_rules: VenueRules
     toggles: Toggles
     injected: InjectedCondition
-    limits: Limits
     limits_signed_ns: int
     parameters: dict[str, float]
     parameters_signed_ns: int
-    trading: TradingState
     trading_keys: dict[int, bytes]
     trading_pressed_ns: int
     resumed_ns: int
@@ -64,7 +32,7 @@ class HashedState(Protocol):
 
 def hash_state(state: HashedState) -> bytes:
     """Compute `SwarmState.state_hash`. An unused part of a later log version is left out, so old hashes still match."""
-    operators = sorted((signer, key) for signer, key in state.trading_keys.items())
+    operators = sorted(state.trading_keys.items())
     words = (
         limit_values(state.limits),
         state.limits_signed_ns,

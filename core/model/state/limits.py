@@ -35,9 +35,6 @@ class Holdings(Protocol):
     one."""
 
     @property
-    def instruments(self) -> int: ...
-
-    @property
     def positions(self) -> NDArray[np.int64]: ...
 
     @property
@@ -174,26 +171,17 @@ def limit_text(value: float) -> str:
     return "none" if value == math.inf else f"{value:,.10g}"
 
 
-def limits_for_equity(
-    equity: int,
-    *,
-    order_fraction: float = 0.15,
-    position_fraction: float = 0.25,
-    gross_fraction: float = 2.0,
-    soft_fraction: float = 1.5,
-    critical_fraction: float = 0.10,
-    price_band_bps: int = 100,
-) -> Limits:
+def limits_for_equity(equity: int, *, price_band_bps: int = 100) -> Limits:
     """Return limits that are fractions of `equity` in quanta, such as the starting cash.
 
     Compute them once and replicate them: limits that followed the current equity would differ between nodes.
     """
     return Limits(
-        order_notional_max=int(equity * order_fraction),
-        position_notional_max=int(equity * position_fraction),
-        gross_exposure_max=int(equity * gross_fraction),
-        gross_exposure_soft=int(equity * soft_fraction),
-        critical_notional=int(equity * critical_fraction),
+        order_notional_max=int(equity * 0.15),
+        position_notional_max=int(equity * 0.25),
+        gross_exposure_max=int(equity * 2.0),
+        gross_exposure_soft=int(equity * 1.5),
+        critical_notional=int(equity * 0.10),
         price_band_bps=price_band_bps,
     )
 
@@ -202,27 +190,14 @@ def worst_exposure(portfolio: Holdings, marks: NDArray[np.int64]) -> NDArray[np.
     """Return each position's absolute value at `marks` in quanta, if the orders in flight fill in the worst way."""
     held = portfolio.positions
     lots: NDArray[np.int64] = np.maximum(held + portfolio.reserved_buy, portfolio.reserved_sell - held)
-    return _value(lots, marks)
-
-
-def _value(lots: NDArray[np.int64], marks: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Return the value of non-negative `lots` at `marks` in quanta, capped to fit int64."""
-    worth: NDArray[np.int64] = np.minimum(lots, _EXPOSURE_MAX // np.maximum(marks, 1)) * marks
-    return worth
+    capped: NDArray[np.int64] = np.minimum(lots, _EXPOSURE_MAX // np.maximum(marks, 1)) * marks
+    return capped
 
 
 def total(values: NDArray[np.int64]) -> int:
     """Return the exact sum of `values`, even if it exceeds int64."""
     exact: int = sum(values.tolist())
     return exact
-
-
-def price_band(marks: NDArray[np.int64], limits: Limits) -> NDArray[np.int64]:
-    """Return how many ticks a limit price may be from each mark; at least two, enough to cross a spread."""
-    # Divide before multiplying, so that a huge mark cannot overflow.
-    bps = limits.price_band_bps
-    band: NDArray[np.int64] = np.maximum(marks // 10_000 * bps + marks % 10_000 * bps // 10_000, 2)
-    return band
 
 
 def band_ticks(middle_ticks: int, band_bps: int, price_ticks: int = 1) -> int:
@@ -299,7 +274,7 @@ def assess_rows(
         distance = price - mark if price > mark else mark - price
         if is_repeated:
             vetoes[row] = _DUPLICATE
-        elif distance > 2 and distance > mark * bps // 10_000:  # as `price_band`
+        elif distance > 2 and distance > mark * bps // 10_000:  # as `band_ticks`
             vetoes[row] = _PRICE_BAND
         elif side < 0 and limits.short_max_bps < 10_000 and after * mark > short_max:
             vetoes[row] = _SHORT_SALE

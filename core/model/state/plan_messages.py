@@ -136,15 +136,7 @@ class Claim(msgspec.Struct, frozen=True, array_like=True):
         )
 
     def encode(self) -> bytes:
-        return msgspec.msgpack.encode(_fields_to_send(self))
-
-
-def _fields_to_send(message: Claim | StepPlan) -> list[object]:
-    """Return a message's fields without `follows_failure` and the remembered values, unless those are in use."""
-    fields = [_fields_to_send(each) if type(each) is StepPlan else each for each in msgspec.structs.astuple(message)]
-    if isinstance(message, StepPlan) and not message.follows_failure:
-        fields.pop()
-    return fields[:-1] if fields[-1] is None else fields
+        return msgspec.msgpack.encode(self)
 
 
 class Objection(IntEnum):

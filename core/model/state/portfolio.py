@@ -171,10 +171,6 @@ class Portfolio:
             view.release(name)
         return view
 
-    def in_flight(self) -> tuple[str, ...]:
-        """Return the client order ids of the reserved orders, oldest first."""
-        return tuple(self._reservations)
-
     def apply(self, fills: Iterable[Fill]) -> list[ClosedTrade]:
         """Book fills in order, ignoring trade ids that were seen before. Return the trades that they closed.
 

@@ -31,10 +31,6 @@ class Exposure:
     marks: NDArray[np.int64]
     limits: Limits
 
-    @property
-    def instruments(self) -> int:
-        return len(self.positions)
-
     def to_bytes(self) -> bytes:
         arrays = (self.positions, self.reserved_buy, self.reserved_sell, self.marks)
         limits = np.array(limit_values(self.limits), "<i8").tobytes()

@@ -21,7 +21,6 @@ from core.model.orders.reports import (
     decode_event,
     encode_event,
 )
-from core.model.orders.rules import OrderGrid
 from core.model.records import OrderState
 from core.model.rule_history import (
     RULES_OF_DOUBTS,
@@ -35,13 +34,12 @@ from core.model.rule_history import (
     RULES_OF_SINGLE_ROUND,
     RULES_OF_WHOLE_ACCOUNT,
 )
+from core.model.state.due_entries import grid_at
 from core.model.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch
 from core.model.state.last_exits import BY_TRANSFER, LastExit, LastExits, ends_position
 from core.model.state.portfolio import ClosedTrade, Fill, TradingResults
-from core.model.state.shortfalls import Shortfalls
 from core.model.state.stop_reports import StopBooks, fire, firing_of_touch, move_stop_order
 from core.model.state.stops import StopOrder
-from core.model.state.venue_rules import VenueRules
 from core.model.stops import Firing
 
 _FIRST_RULES: Final = {
@@ -56,17 +54,13 @@ _FIRST_RULES: Final = {
 
 
 class Books(StopBooks, Protocol):
-    """The fields of `core.model.state.machine.SwarmState` that reports read or change."""
+    """The further fields of `core.model.state.machine.SwarmState` that reports read or change."""
 
-    rules: int
     results: TradingResults
     decisions_denied: int
-    last_report: int
-    shortfalls: Shortfalls
     kept_lots: dict[int, int]
     rested_steps: dict[int, int]
     late_fills: dict[int, int]
-    venue_rules: VenueRules
     last_exits: LastExits
 
     @property
@@ -263,12 +257,11 @@ class Booking:
 
 def _has_ended(books: Books, at: int, *, before_lots: int, price_ticks: int) -> bool:
     """Return whether the trade that was just booked has ended a position, and the log version records that."""
-    grids = books.venue_rules.grids
     return books.rules >= RULES_OF_EXIT_PRICES and ends_position(
         before_lots=before_lots,
         after_lots=books.portfolio.positions.item(at),
         price_ticks=price_ticks,
-        grid=grids[at] if grids else OrderGrid(books.spec.order_lots[at]),
+        grid=grid_at(books, at),
     )
 
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from math import isfinite
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 import msgpack
 
@@ -50,8 +50,18 @@ def toggle_values(toggles: Toggles) -> dict[str, bool | str]:
     }
 
 
+class _Signed:
+    __slots__ = ()
+
+    def is_signed(self, keys: Mapping[int, bytes]) -> bool:
+        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
+        change = cast("SignedChange", self)
+        key = keys.get(change.signer)
+        return key is not None and verify_signature(key, b"".join(_content(change)), change.signature)
+
+
 @dataclass(frozen=True, slots=True)
-class ToggleChange:
+class ToggleChange(_Signed):
     """An operator's signed change of the toggles. It holds the new value of every toggle."""
 
     toggles: Toggles
@@ -63,10 +73,6 @@ class ToggleChange:
     signer: int
     """Roster id of an operator."""
     signature: bytes
-
-    def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        return _is_signed(self, keys)
 
 
 def sign_toggles(
@@ -112,7 +118,7 @@ def switch_of(fields: tuple[int, int, bytes]) -> SwitchOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class LimitsChange:
+class LimitsChange(_Signed):
     """An operator's signed change of the limits. It holds the new value of every limit.
 
     The gateway applies it when it has the entry's certificate, or when f + 1 voters report that they applied it.
@@ -124,10 +130,6 @@ class LimitsChange:
     signer: int
     """Roster id of an operator."""
     signature: bytes
-
-    def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        return _is_signed(self, keys)
 
 
 def sign_limits(limits: Limits, signed_ns: int, signer: int, sign: Callable[[bytes], bytes]) -> LimitsChange:
@@ -149,7 +151,7 @@ PARAMETERS_MAX: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class ParametersChange:
+class ParametersChange(_Signed):
     """An operator's signed change of some parameters of the user's strategy; the others keep their values."""
 
     values: tuple[tuple[str, float], ...]
@@ -159,10 +161,6 @@ class ParametersChange:
     signer: int
     """Roster id of an operator."""
     signature: bytes
-
-    def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        return _is_signed(self, keys)
 
 
 def sign_parameters(
@@ -188,7 +186,7 @@ def decode_parameters(data: bytes) -> ParametersChange:
 
 
 @dataclass(frozen=True, slots=True)
-class ConditionChange:
+class ConditionChange(_Signed):
     """An operator's signed choice of the injected condition."""
 
     condition: Condition
@@ -197,10 +195,6 @@ class ConditionChange:
     signer: int
     """Roster id of an operator."""
     signature: bytes
-
-    def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        return _is_signed(self, keys)
 
 
 def sign_condition(
@@ -250,7 +244,7 @@ STRICTNESS: Final = {TradingState.ACTIVE: 0, TradingState.REDUCING: 1, TradingSt
 
 
 @dataclass(frozen=True, slots=True)
-class TradingChange:
+class TradingChange(_Signed):
     """A signed change of the trading state.
 
     The gateway applies a stricter state as soon as it receives the change. A less strict state must go through the log:
@@ -283,10 +277,6 @@ class TradingChange:
     def rank(self) -> tuple[int, bool]:
         """The order in which changes supersede each other."""
         return self.pressed_ns, self.is_automatic_reduce
-
-    def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        return _is_signed(self, keys)
 
 
 def sign_trading(
@@ -365,11 +355,6 @@ def _content(change: SignedChange) -> tuple[bytes, bytes]:
 
 def _signed(change: _Change, sign: Callable[[bytes], bytes]) -> _Change:
     return replace(change, signature=sign(b"".join(_content(change))))
-
-
-def _is_signed(change: SignedChange, keys: Mapping[int, bytes]) -> bool:
-    key = keys.get(change.signer)
-    return key is not None and verify_signature(key, b"".join(_content(change)), change.signature)
 
 
 def _decode(data: bytes, subject: str, build: Callable[[Any, bytes], _Change]) -> _Change:

@@ -6,40 +6,28 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Protocol
 
-import numpy as np
-from numpy.typing import NDArray
-
-from core.model.market.spec import MarketSpec
 from core.model.orders import FINAL
 from core.model.orders.reports import TOUCH, Touch
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.rule_history import RULES_OF_TARGET_LIMITS
+from core.model.state.due_entries import EntryBooks
 from core.model.state.due_targets import DueTargets
 from core.model.state.entries import Applied, OpenDecision
 from core.model.state.generations import Generations
-from core.model.state.portfolio import Portfolio
-from core.model.state.position_tracks import PositionTracks
 from core.model.state.stops import BarLoss, StopOrder, StopOrders
-from core.model.stops import Firing, Levels
+from core.model.stops import Firing
 
 
-class StopBooks(Protocol):
-    """The fields of `core.model.state.machine.SwarmState` that a stop's reports read or change."""
+class StopBooks(EntryBooks, Protocol):
+    """The further fields of `core.model.state.machine.SwarmState` that a stop's reports read or change."""
 
-    spec: MarketSpec
     rules: int
     generations: Generations
-    portfolio: Portfolio
     open_decisions: OrderedDict[str, OpenDecision]
     orders_closed: dict[OrderState, int]
-    decided_step: NDArray[np.int64]
-    marks: NDArray[np.int64]
-    tracks: PositionTracks
     due_targets: DueTargets
     stops: StopOrders
-
-    def stop_levels(self, at: int) -> Levels | None: ...
 
 
 def move_stop_order(books: StopBooks, stop: StopOrder, state: OrderState) -> None:

@@ -225,7 +225,7 @@ class VenueRules:
                 price = mark // 2 if at in self._stops else mark
                 if is_rounded and price < ROUNDED_TICKS_MIN:
                     stops[at] = TickStop.TOO_FINE
-                elif step_ticks > 2 * max(price * band_bps // 10_000, 2):  # as `core.model.state.limits.price_band`
+                elif step_ticks > 2 * max(price * band_bps // 10_000, 2):  # as `core.model.state.limits.band_ticks`
                     stops[at] = TickStop.TOO_COARSE
         return stops
 

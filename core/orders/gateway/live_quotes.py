@@ -5,13 +5,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import numpy as np
-
 from core.market.live.books import LiveBooks
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.live_market import LiveMarket
 from core.model.orders import OrderRequest
-from core.model.state.limits import price_band
+from core.model.state.limits import band_ticks
 from core.orders.gateway.in_force import LimitsGate
 
 
@@ -74,4 +72,4 @@ class LiveQuotes:
         return min(max(limit_ticks, bid), ask)
 
     def _band_ticks(self, price_ticks: int) -> int:
-        return int(price_band(np.array([price_ticks]), self._gate.limits)[0])
+        return band_ticks(price_ticks, self._gate.limits.price_band_bps)

@@ -36,10 +36,6 @@ class Account:
     reserved_sell: NDArray[np.int64]
     cash: int
 
-    @property
-    def instruments(self) -> int:
-        return len(self.positions)
-
 
 @dataclass(frozen=True, slots=True)
 class Books:
@@ -101,22 +97,6 @@ class Books:
     def gross_exposure(self) -> int:
         """Return the value of `worst_lots` at the closes, in quanta."""
         return _value(self.worst_lots(), self.closes)
-
-    def later(self, step: int, closes: list[int], tracks: PositionTracks) -> Books:
-        """Return the books at a later step with new `closes`, assuming that the portfolio has not changed."""
-        held, cash = self.held_lots, self.booked_cash
-        return Books(
-            step,
-            closes,
-            held,
-            self.buying_lots,
-            self.selling_lots,
-            self.expected_lots,
-            cash,
-            cash + _value(held, closes),
-            self.entry_prices,
-            tracks.before(step),
-        )
 
     @property
     def account(self) -> Account:

@@ -60,7 +60,7 @@ class Plan:
         Instruments whose mask would be 0 are omitted."""
         masks: dict[int, int] = {}
         for cut, instruments in self.cut_instruments.items():
-            bit = 1 << (cut - 1)
+            bit = cut.bit
             for at in instruments if cut is not ignored else ():
                 masks[at] = masks.get(at, 0) | bit
         return masks
@@ -455,7 +455,7 @@ class Orders:
             if not change:
                 continue
             side = 1 if change > 0 else -1
-            furthest = max(close * self._limits.price_band_bps // 10_000, 2)  # as `core.model.state.limits.price_band`
+            furthest = max(close * self._limits.price_band_bps // 10_000, 2)  # as `core.model.state.limits.band_ticks`
             offset = min(max(math.ceil(close * (offset_bps * 1e-4)), config.limit_offset_ticks_min), furthest)
             reach = furthest
             if limit_prices is not None and not last_of_lap and not math.isnan(limit_prices[at]):

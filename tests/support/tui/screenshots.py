@@ -148,7 +148,7 @@ async def show_frozen_gateway(app: MonitorApp, folder: Path) -> None:
         os.kill(pid, signal.SIGCONT)
     await asyncio.sleep(4)
     app.action_slowest()
-    (delayed,) = slowest((each for each in app.shown().snapshot.traced if each.cycle > last), 1)
+    delayed = slowest(each for each in app.shown().snapshot.traced if each.cycle > last)[0]
     app.front.selection.select(delayed.cycle)
     await asyncio.sleep(NOTE_S)
 

@@ -65,11 +65,11 @@ trades = st.lists(st.tuples(st.booleans(), st.integers(1, 5_000), st.integers(1,
 @given(trades, st.decimals(0, 1, places=8))
 def test_position_and_cash_are_those_of_the_account(steps: list[tuple[bool, int, int]], dust: Decimal) -> None:
     """A thousandth of each purchase goes, in all digits of the exchange, and of each sale's cash."""
-    lot, quantum, base, cash = SCALE.lot.step, SCALE.quantum.step, dust * SCALE.lot.step, Decimal()
+    lot, quantum, base, cash = SCALE.lots[0].step, SCALE.quantum.step, dust * SCALE.lots[0].step, Decimal()
     holdings, position, told = Holdings([Decimal(), dust]), 0, 0
     for buys, lots, ticks in steps:
         side = 1 if buys or lots > position else -1
-        quantity, price = lots * lot, ticks * SCALE.tick.step
+        quantity, price = lots * lot, ticks * SCALE.ticks[0].step
         received = quantity if side > 0 else quantity * price
         fee = round(received / 1_000, 8)
         base += side * quantity - (fee if side > 0 else 0)

@@ -76,8 +76,6 @@ def test_each_instrument_counts_in_its_own_tick_and_lot_and_money_in_one_quantum
     scale = MarketScale.of(["BTC", "PEPE"], [0.01, 1e-8], ["0.000001", 1])
     assert [tick.text(12) for tick in scale.ticks] == ["0.12", "0.00000012"]
     assert scale.quantum.step == scale.ticks[0].step * scale.lots[0].step == scale.ticks[1].step * scale.lots[1].step
-    with pytest.raises(AttributeError, match="differ by instrument"):
-        scale.tick.text(12)
     with pytest.raises(ValueError, match=r"ranges from 0\.01 to 1"):
         MarketScale.of(["A", "B"], [1, 0.01], 1)
 

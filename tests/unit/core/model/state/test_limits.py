@@ -181,7 +181,7 @@ def test_limits_refuse_nonsense() -> None:
     with pytest.raises(ValueError, match="order_notional_max"):
         limits_for_equity(0)
     with pytest.raises(ValueError, match="soft"):
-        limits_for_equity(10**9, soft_fraction=3.0)
+        replace(limits_for_equity(10**9), gross_exposure_soft=3 * 10**9)
     with pytest.raises(ValueError, match="price_band_bps"):
         limits_for_equity(10**9, price_band_bps=0)
     assert limits_for_equity(10**9).order_notional_max == 150_000_000

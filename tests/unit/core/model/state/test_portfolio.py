@@ -98,7 +98,7 @@ def test_reservations_shrink_with_fills_and_end_on_release() -> None:
         portfolio.reserve("a", 1, -1, 10, 50)
     portfolio.apply([Fill("a", 1, 1, -1, 4, 50, 0, 1)])
     assert portfolio.reserved_sell.tolist() == [0, 6]
-    assert portfolio.in_flight() == ("a",)
+    assert list(portfolio._reservations) == ["a"]
     assert portfolio.release("a") == 6
     assert portfolio.release("a") == 0
     assert portfolio.reserved_sell.tolist() == [0, 0]

@@ -191,8 +191,6 @@ def test_a_batch_with_an_order_must_carry_its_plans_values_and_signs_them(tmp_pa
     assert claim.terms != without.terms
 
 
-def test_a_claim_without_remembered_values_has_no_field_for_them(tmp_path):
+def test_a_claim_is_decoded_with_its_plan(tmp_path):
     claim = Claim(kind=0, index=0, missed=(), plan=Pair(tmp_path, "ones", "ones", [100]).plan())
-    fields = msgspec.msgpack.decode(claim.encode())
-    assert (len(fields), len(fields[3])) == (7, 12)
     assert msgspec.msgpack.decode(claim.encode(), type=Claim) == claim

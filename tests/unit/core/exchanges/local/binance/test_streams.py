@@ -95,7 +95,7 @@ def test_differences_add_up_to_the_book_and_numbers_do_not_skip() -> None:
         number = told["u"]
         for side in ("b", "a"):
             for price, lots in told[side]:
-                book[side][exchange.scale.tick.count(price)] = exchange.scale.lot.count(lots)
+                book[side][exchange.scale.ticks[0].count(price)] = exchange.scale.lots[0].count(lots)
     bids, asks = exchange.depth(0, 5_000, 0)
     assert {price: lots for price, lots in book["b"].items() if lots} == dict(bids)
     assert {price: lots for price, lots in book["a"].items() if lots} == dict(asks)
