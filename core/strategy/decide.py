@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.model.orders.rules import OrderGrid
-from core.model.proposals import Reason, Side
+from core.model.proposals import Reason
 from core.model.state.limits import Limits
 from core.model.state.portfolio import Portfolio
 from core.model.state.shortfalls import Shortfall
@@ -113,16 +113,6 @@ def _wanted(combined: Combined, sizing: Sizing, config: DecisionConfig) -> tuple
     return weights, gross, min(1.0, config.gross_max / gross) if gross > 0.0 else 1.0
 
 
-def unchanged(proposals: NDArray[Any], marks: NDArray[np.int64], portfolio: Portfolio) -> NDArray[Any]:
-    """Return a copy of `proposals`, PROPOSAL_DTYPE[n], with every row turned into a HOLD.
-    Each target becomes the position that results once the orders in flight are filled."""
-    rows = proposals.copy()
-    rows["side"], rows["quantity"], rows["confidence"], rows["reason"] = Side.HOLD, 0, 0.0, Reason.NONE
-    rows["limit_price"] = np.maximum(marks, 1)
-    rows["target"] = portfolio.positions + portfolio.reserved_buy - portfolio.reserved_sell
-    return rows
-
-
 def plan_of_agents(
     step: int,
     marks: NDArray[np.int64],
@@ -133,7 +123,6 @@ def plan_of_agents(
     last_of_lap: bool,
     config: DecisionConfig | None = None,
     order_lots: Sequence[int] = (1,),
-    limit_prices: NDArray[np.float64] | None = None,
     grids: Sequence[OrderGrid] = (),
     *,
     shortfalls: Mapping[int, Shortfall] | None = None,
@@ -144,7 +133,7 @@ def plan_of_agents(
     target. Within the band the row is a HOLD. The last step of a recording closes all positions.
 
     `marks` are this step's closes in ticks. Quantities are multiples of each instrument's `order_lots`. `grids` are the
-    venue's order rules, if known. For `limit_prices`, see `Orders.plan`.
+    venue's order rules, if known.
     """
     chosen = config or DecisionConfig()
     steps = list(order_lots) * (len(marks) // len(order_lots))
@@ -166,5 +155,4 @@ def plan_of_agents(
         orders.rebalance(instruments, sizes.tolist(), signals)
     orders.fit_cash()
     confidences = (combined.signal / chosen.full_signal).tolist()
-    prices = None if limit_prices is None else limit_prices.tolist()
-    return orders.plan(confidences, combined.reason.tolist(), prices, last_of_lap=last_of_lap)
+    return orders.plan(confidences, combined.reason.tolist(), last_of_lap=last_of_lap)

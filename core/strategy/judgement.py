@@ -29,24 +29,14 @@ from core.strategy.plan.books import Account, Books, books_at
 from core.strategy.risk import is_far_below, value_at_risk_or_floor
 from kernels.step.weighing import form_opinions
 
-VAR_LEVEL: Final = 0.975
 _DAY_NS: Final = 86_400_000_000_000
 _SECOND_NS: Final = 1_000_000_000
-
-
-@dataclass(frozen=True, slots=True)
-class JudgementConfig:
-    neighbours: int = 8
-    """Number of similar past trades retrieved for each proposal."""
-    memory_evidence_min: float = 4.0
-    """Minimum sum of similarities of past trades on the proposed side for a memory veto."""
-    memory_outcome_max: float = -0.75
-    """The memory vetoes if similar trades' mean outcome is at most this: -1 is a large loss, +1 a large profit."""
-    hold_below: float = 0.05
-    """This node's opinion is HOLD if the absolute weighted vote is below this."""
-
-
-_DEFAULTS: Final = JudgementConfig()
+_EVIDENCE_MIN: Final = 4.0
+"""Minimum sum of similarities of past trades on the proposed side for a memory veto."""
+_OUTCOME_MAX: Final = -0.75
+"""The memory vetoes if similar trades' mean outcome is at most this: -1 is a large loss, +1 a large profit."""
+_HOLD_BELOW: Final = 0.05
+"""This node's opinion is HOLD if the absolute weighted vote is below this."""
 _STALE_DATA: Final = Veto.STALE_DATA.value
 
 
@@ -58,7 +48,6 @@ def judge(
     portfolio: Portfolio | Account,
     limits: Limits,
     memory: ReasoningBank | None,
-    config: JudgementConfig | None = None,
     decision: DecisionConfig | None = None,
     votes: NDArray[np.float64] | None = None,
     weights: NDArray[np.float64] | None = None,
@@ -75,7 +64,7 @@ def judge(
     `situations` are the inputs' `situation_vectors`, if already computed. Raises TypeError unless `proposals` has
     PROPOSAL_DTYPE.
     """
-    chosen, decision = config or _DEFAULTS, decision or DecisionConfig()
+    decision = decision or DecisionConfig()
     if proposals.dtype != PROPOSAL_DTYPE:
         raise TypeError(f"judge(): `proposals` must have the dtype PROPOSAL_DTYPE, not {proposals.dtype}")
     opinions = np.zeros(len(proposals), OPINION_DTYPE)
@@ -93,14 +82,14 @@ def judge(
     if memory is not None and len(orders) and len(memory):
         rows, side = instruments[orders], sides[orders]
         seen = (situation_vectors(inputs) if situations is None else situations).take(rows, 0)
-        trajectories = memory.trajectory_lookup(*memory.vector_search(seen, chosen.neighbours))
+        trajectories = memory.trajectory_lookup(*memory.vector_search(seen))
         multipliers[orders] *= verdict(trajectories)[:, : votes.shape[1]]
         outcome, evidence = record_of_side(trajectories, side)
-        if min(outcome.tolist()) <= chosen.memory_outcome_max:
-            bad = (outcome <= chosen.memory_outcome_max) & (evidence >= chosen.memory_evidence_min)
+        if min(outcome.tolist()) <= _OUTCOME_MAX:
+            bad = (outcome <= _OUTCOME_MAX) & (evidence >= _EVIDENCE_MIN)
             vetoes[orders[bad & (portfolio.positions[rows] * side >= 0) & (vetoes[orders] == 0)]] = Veto.MEMORY
     signal, said = combine(votes, multipliers, decision).signal, (opinions["side"], opinions["confidence"], vetoes)
-    form_opinions(signal, is_fresh, chosen.hold_below, decision.full_signal, _STALE_DATA, *said)
+    form_opinions(signal, is_fresh, _HOLD_BELOW, decision.full_signal, _STALE_DATA, *said)
     return opinions
 
 
@@ -333,7 +322,7 @@ class PreTradeRisk:
         """Return whether the historical or the normal value at risk of `lots` is above its budget."""
         budget = self.limits.var_budget_fraction
         gross = sum(map(mul, map(abs, lots), books.closes)) / books.equity
-        if is_far_below(budget, gross * volatility_max, VAR_LEVEL):
+        if is_far_below(budget, gross * volatility_max):
             return False
         weights = np.array(lots, np.float64) * np.array(books.closes, np.int64) / books.equity
-        return value_at_risk_or_floor(returns, weights, budget, VAR_LEVEL) > budget
+        return value_at_risk_or_floor(returns, weights, budget) > budget

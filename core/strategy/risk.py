@@ -11,6 +11,7 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import ArrayLike, NDArray
 
+from core.model.signals.stored import VAR_LEVEL
 from core.model.state.limits import Limits, total, worst_exposure
 from core.model.state.portfolio import Portfolio
 from core.strategy.inputs import AgentInputs
@@ -18,40 +19,15 @@ from kernels.indicator_table import BAND_PERIOD
 from kernels.risk import portfolio_var_es
 from kernels.step.market import LEAST
 
-
-@dataclass(frozen=True, slots=True)
-class RiskConfig:
-    level: float = 0.975
-    """Confidence level of value at risk and expected shortfall."""
-    value_at_risk_max: float = 0.03
-    """Maximum one-step value at risk, as a fraction of equity. Above it, all targets shrink in proportion."""
-    volatility_target_step: float = 0.007
-    """Target portfolio volatility per step, as a fraction of equity, assuming independent instruments."""
-    sharpe_step: float = 0.03
-    """Sharpe ratio per step assumed for the Kelly cap. On daily bars, 0.03 is about 0.5 annualised."""
-    kelly_multiplier: float = 0.25
-    """Fraction of full Kelly."""
-    weight_max: float = 0.15
-    """Largest position of one instrument, fraction of equity."""
-
-
-_DEFAULTS: Final = RiskConfig()
+VOLATILITY_TARGET_STEP: Final = 0.007
+"""Target portfolio volatility per step, as a fraction of equity, assuming independent instruments."""
+SHARPE_STEP: Final = 0.03
+"""Sharpe ratio per step assumed for the Kelly cap. On daily bars, 0.03 is about 0.5 annualised."""
+KELLY_MULTIPLIER: Final = 0.25
+"""Fraction of full Kelly."""
+WEIGHT_MAX: Final = 0.15
+"""Largest position of one instrument, as a fraction of equity."""
 _ONE: Final = np.ones(1)
-
-
-@dataclass(frozen=True, slots=True)
-class ValueAtRisk:
-    """One-step value at risk for one set of weights, as fractions of equity; losses are positive."""
-
-    historical: float
-    historical_shortfall: float
-    normal: float
-    normal_shortfall: float
-
-    @property
-    def worse(self) -> float:
-        """The larger of the historical and the normal value at risk."""
-        return max(self.historical, self.normal)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,69 +54,63 @@ class NotionalExposure:
     """Notional still available under each instrument's position limit."""
 
 
-def var_calculation(inputs: AgentInputs, weights: NDArray[np.float64], config: RiskConfig | None = None) -> ValueAtRisk:
-    """Return the value at risk of the portfolio `weights`, float64[n], over the returns of the history."""
-    chosen = config or _DEFAULTS
-    return ValueAtRisk(*portfolio_var_es(inputs.returns, weights, chosen.level).tolist())
+def value_at_risk(returns: NDArray[np.float64], weights: NDArray[np.float64]) -> float:
+    """Return the larger of the historical and the normal one-step value at risk, as a fraction of equity.
+
+    `returns` is float64[t, n] with t >= 2, and `weights` is float64[n].
+    """
+    historical, _, normal, _ = portfolio_var_es(returns, weights, VAR_LEVEL).tolist()
+    return float(max(historical, normal))
 
 
-def position_sizing(inputs: AgentInputs, config: RiskConfig | None = None) -> Sizing:
-    """Size each position for the volatility target, capped by fractional Kelly and by `weight_max`.
+def position_sizing(inputs: AgentInputs) -> Sizing:
+    """Size each position for the volatility target, capped by fractional Kelly and by `WEIGHT_MAX`.
 
     An instrument whose price never moves gets size 0. The scale is 1 until `within_value_at_risk` sets it.
     """
-    return Sizing(
-        _full_weights(inputs.volatility, inputs.long_volatility, config or _DEFAULTS, inputs.listed_count), 1.0
-    )
+    return Sizing(_full_weights(inputs.volatility, inputs.long_volatility, inputs.listed_count), 1.0)
 
 
 def _full_weights(
-    volatility: NDArray[np.float64], long_volatility: NDArray[np.float64], config: RiskConfig, listed: int
+    volatility: NDArray[np.float64], long_volatility: NDArray[np.float64], listed: int
 ) -> NDArray[np.float64]:
     # Both the volatility target and the Kelly fraction, mean / variance, are a constant divided by the volatility.
-    target = config.volatility_target_step / math.sqrt(listed)
-    risk = min(target, config.kelly_multiplier * config.sharpe_step)
-    if not (0.0 < risk < math.inf and config.weight_max > 0.0):
-        raise ValueError(f"invalid {config}: the volatility target, Kelly fraction and largest weight must be positive")
+    risk = min(VOLATILITY_TARGET_STEP / math.sqrt(listed), KELLY_MULTIPLIER * SHARPE_STEP)
     # Use the larger of the short-term and the long-term volatility.
     cautious = np.maximum(np.maximum(volatility, long_volatility), LEAST)
-    weights: NDArray[np.float64] = np.minimum(risk / cautious, min(config.weight_max, 1.0))
+    weights: NDArray[np.float64] = np.minimum(risk / cautious, WEIGHT_MAX)
     weights[long_volatility <= LEAST] = 0.0
     return weights
 
 
-def is_far_below(floor: float, volatility_max: float, level: float = _DEFAULTS.level) -> bool:
+def is_far_below(floor: float, volatility_max: float) -> bool:
     """Return True if the value at risk is certain to be below `floor`, so that it need not be computed.
 
     `volatility_max` is an upper bound on the root mean square return. Neither the historical nor the normal value at
     risk exceeds that over sqrt(1 - level) (Chebyshev). This test suffices for most intraday steps.
     """
-    return volatility_max * volatility_max < floor * floor * (1.0 - level)
+    return volatility_max * volatility_max < floor * floor * (1.0 - VAR_LEVEL)
 
 
-def value_at_risk_or_floor(
-    returns: NDArray[np.float64], weights: NDArray[np.float64], floor: float, level: float = _DEFAULTS.level
-) -> float:
-    """Return the largest of `floor` and the historical and normal value at risk; `returns` is float64[t, n], t >= 2."""
+def value_at_risk_or_floor(returns: NDArray[np.float64], weights: NDArray[np.float64], floor: float) -> float:
+    """Return the larger of `floor` and `value_at_risk`, which is computed only if it might be larger."""
     portfolio = returns @ weights
     volatility = math.sqrt(portfolio.dot(portfolio) / len(portfolio))
-    if is_far_below(floor, volatility, level):
+    if is_far_below(floor, volatility):
         return floor
-    # At these levels the normal value is below three root mean squares. The historical one is at most the worst loss.
-    if 0.5 <= level <= 0.975 and 3.0 * volatility < floor and -portfolio.item(portfolio.argmin()) < floor:
+    # At this level the normal value is below three root mean squares. The historical one is at most the worst loss.
+    if 3.0 * volatility < floor and -portfolio.item(portfolio.argmin()) < floor:
         return floor
-    historical, _, normal, _ = portfolio_var_es(portfolio[:, None], _ONE, level).tolist()
-    return max(float(historical), float(normal), floor)
+    return max(value_at_risk(portfolio[:, None], _ONE), floor)
 
 
-def within_value_at_risk(sizing: Sizing, wanted: ValueAtRisk, config: RiskConfig | None = None) -> Sizing:
-    """Return `sizing` scaled so that its targets meet the VaR limit. `wanted` is the VaR of the unscaled targets.
+def within_value_at_risk(sizing: Sizing, wanted: float, var_max: float) -> Sizing:
+    """Return `sizing` scaled so that its targets meet `var_max`. `wanted` is the VaR of the unscaled targets.
 
     The targets are measured, not the current positions: otherwise a small portfolio could grow past the limit, and one
     that was just cut would grow again at the next step. VaR is proportional to the weights, so one factor suffices.
     """
-    chosen = config or _DEFAULTS
-    return Sizing(sizing.weight, min(1.0, chosen.value_at_risk_max / max(wanted.worse, chosen.value_at_risk_max)))
+    return Sizing(sizing.weight, min(1.0, var_max / max(wanted, var_max)))
 
 
 def exposure_checks(portfolio: Portfolio, marks: NDArray[np.int64], limits: Limits) -> NotionalExposure:
@@ -200,12 +170,12 @@ class Windows:
         if self.returns.shape[-1] >= BAND_PERIOD:
             volatility = _root_mean_square(np.log1p(self.returns[..., -BAND_PERIOD:]))
         if isinstance(self._listed, int):
-            return _full_weights(volatility, self._volatilities, _DEFAULTS, self._listed)
+            return _full_weights(volatility, self._volatilities, self._listed)
         counts = np.asarray(self._listed)
         sizes = np.empty(volatility.shape)
         for count in set(counts.tolist()):
             same = counts == count
-            sizes[same] = _full_weights(volatility[same], self._volatilities[same], _DEFAULTS, count)
+            sizes[same] = _full_weights(volatility[same], self._volatilities[same], count)
         return sizes
 
 

@@ -27,14 +27,13 @@ from core.market.load import load_market
 from core.session.process.gpu import GpuError, open_gpu
 from core.session.process.module_command import module_command
 from core.session.settings import ConfigError, Settings
-from core.strategy.patterns.library import PatternConfig
+from core.strategy.patterns.library import NEIGHBOURS
 from kernels.dtw_topk import library_topk, pack_library
 from kernels.loss_tail import loss_tail
 from kernels.monte_carlo import monte_carlo_losses, portfolio_loadings
 from kernels.simd import INSTRUCTIONS
 
 INSTRUMENTS: Final = 20
-NEIGHBOURS: Final = PatternConfig().neighbours
 LIBRARIES: Final = (5_000, 100_000, 1_000_000)
 PATHS: Final = 1_000_000
 BLOCK_CYCLES: Final = 10

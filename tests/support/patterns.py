@@ -3,14 +3,13 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from core.strategy.patterns.library import PatternConfig, PatternForecast, forecast_from_neighbours
+from core.strategy.patterns.library import NEIGHBOURS, PatternForecast, forecast_from_neighbours
 from kernels.nearest import nearest
 
 
 def forecast_from_distances(
-    distances: NDArray[np.float32], forward_return: NDArray[np.float64], config: PatternConfig | None = None
+    distances: NDArray[np.float32], forward_return: NDArray[np.float64], neighbours: int = NEIGHBOURS
 ) -> PatternForecast:
     """Forecast from all `distances`, [instruments, patterns], and the return that followed each pattern."""
-    chosen = config or PatternConfig()
-    indices, least = nearest(distances, min(chosen.neighbours, distances.shape[1]))
-    return forecast_from_neighbours(indices, least, forward_return, chosen)
+    indices, least = nearest(distances, min(neighbours, distances.shape[1]))
+    return forecast_from_neighbours(indices, least, forward_return)

@@ -43,7 +43,7 @@ def _transferred(message: Request | Response) -> Any:
 
 
 class VirtualLink:
-    """Implements `core.strategy.model_process.link.Link`."""
+    """Stands in for `core.strategy.model_process.link.Link`."""
 
     is_compiling = False
 
@@ -129,7 +129,7 @@ def virtual_models(patch: pytest.MonkeyPatch, fit_s: Callable[[int], float] | No
     if models is None:
         models = VirtualModels(lambda node: 0.0)
         patch.setattr(VirtualModels, "current", models)
-        patch.setattr("core.strategy.model_process.client.open_link", models.open_link)
+        patch.setattr("core.strategy.model_process.client.Link", models.open_link)
     if fit_s is not None:
         models.fit_s = fit_s
     return models

@@ -149,12 +149,12 @@ class WatchedStrategy:
         self.has_changed = False
 
     def _read(self) -> dict[Path, bytes]:
+        from core.session.project.imports import CODE_BYTES_MAX
         from core.session.project.project import watched_files
-        from core.strategy.load import FILE_BYTES_MAX
 
         # The trial refuses a file above the limit, so the rest need not be read.
         with contextlib.ExitStack() as stack:
-            code = {file: stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files}
+            code = {file: stack.enter_context(file.open("rb")).read(CODE_BYTES_MAX + 1) for file in self._files}
         with contextlib.suppress(OSError):  # The trial reports the error.
             for path in sorted(set(watched_files(self._files)).difference(self._files)):
                 status = path.stat()

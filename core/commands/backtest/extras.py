@@ -15,7 +15,7 @@ from core.session.settings import ConfigError, Settings
 from core.strategy.market_view import book_in_units, recorded_book
 from core.strategy.news.headlines import SampleHeadlines, SentimentAggregator, news_symbols
 from core.strategy.news.tone import score
-from core.strategy.patterns.library import PatternConfig, forecast_from_neighbours, hindsight, library_of
+from core.strategy.patterns.library import NEIGHBOURS, forecast_from_neighbours, hindsight, library_of
 from kernels.dtw_sliding import start_sliding
 from kernels.dtw_topk import library_topk, pack_library
 
@@ -62,7 +62,7 @@ class Extras:
 
     def _forecast(self) -> tuple[NDArray[np.float64], ...]:
         live = start_sliding(self._feed.windows(self._settings.window_steps), self._settings.band_steps)
-        neighbours = min(PatternConfig().neighbours, len(self._returns))
+        neighbours = min(NEIGHBOURS, len(self._returns))
         indices, distances = library_topk(live.windows, self._library, neighbours, live.band, live.hulls)
         forecast = forecast_from_neighbours(indices, distances, self._returns)
         return forecast.expected_return, forecast.deviation, forecast.confidence

@@ -9,7 +9,6 @@ import numpy as np
 
 from core.model.market.spec import MarketSpec
 from core.model.signals import Gauge, GaugeKind
-from core.model.signals.stored import VAR_LEVEL
 from core.model.state.limits import limit_in_money
 from core.session.settings import Settings
 from core.strategy.explain.facts import StepFacts
@@ -50,7 +49,7 @@ def _value_at_risk(facts: StepFacts, lots: list[int]) -> float | None:
     if books.equity <= 0:
         return None
     weights = np.array(lots, np.float64) * np.array(books.closes, np.float64) / float(books.equity)
-    return value_at_risk_or_floor(facts.prices.inputs.returns, weights, 0.0, VAR_LEVEL)
+    return value_at_risk_or_floor(facts.prices.inputs.returns, weights, 0.0)
 
 
 def is_breach(facts: StepFacts) -> bool | None:
@@ -64,4 +63,4 @@ def is_breach(facts: StepFacts) -> bool | None:
     returns = facts.prices.inputs.returns
     values = np.array(books.held_lots, np.float64) * np.array(books.closes, np.float64) / (1.0 + returns[-1])
     loss = -float(returns[-1] @ values)
-    return loss > value_at_risk_or_floor(returns[:-1], values, 0.0, VAR_LEVEL)
+    return loss > value_at_risk_or_floor(returns[:-1], values, 0.0)

@@ -44,16 +44,6 @@ class BankConfig:
             )
 
 
-@dataclass(frozen=True, slots=True)
-class Learned:
-    """Counts of the closed trades in one call of `ReasoningBank.learn`."""
-
-    wins: int
-    losses: int
-    skipped: int
-    """Trades not stored: the result was too small, they were stored already, or their opening step was not observed."""
-
-
 class ReasoningBank:
     """One node's memory of closed trades. It is not thread-safe; use it only from the trading thread."""
 
@@ -62,7 +52,6 @@ class ReasoningBank:
     ) -> None:
         """Open and load the file. Raises `core.strategy.memory.file.MemoryFileError` if it cannot be used."""
         self.config = config or BankConfig()
-        self.dimensions = dimensions
         self.agents = agents
         capacity = self.config.capacity
         self._situations = VectorStore(capacity, dimensions)
@@ -148,7 +137,7 @@ class ReasoningBank:
         np.add.at(self._hits, used, 1)
         return Trajectories(similarity, self._votes.take(indices, 0), self._side[indices], self._outcome[indices])
 
-    def learn(self, closed_trades: Sequence[ClosedTrade]) -> Learned:
+    def learn(self, closed_trades: Sequence[ClosedTrade]) -> None:
         """Store a lesson for each winning or losing trade, judged by realised profit after fees, in one transaction.
 
         Only the last `capacity // 4` trades are considered. Raises `core.strategy.memory.file.MemoryFileError` if the
@@ -159,8 +148,6 @@ class ReasoningBank:
             self._file.write([*self._unsaved.values(), *rows])
             self._unsaved.clear()
             self._put(rows)
-        wins = sum(row[11] > 0 for row in rows)
-        return Learned(wins, len(rows) - wins, len(closed_trades) - len(rows))
 
     def absorb(self, closed_trades: Sequence[ClosedTrade]) -> None:
         """Store trades like `learn`, but defer writing them until the next `learn`, so that no cycle waits for
@@ -263,17 +250,12 @@ class Trajectories:
     """Each trade's tanh(profit after fees / `BankConfig.typical_profit_bps`), [queries, neighbours]."""
 
 
-@dataclass(frozen=True, slots=True)
-class VerdictConfig:
-    strength: float = 0.75
-    """How far the multiplier of an agent's weight moves from 1 if all similar trades agree."""
-    prior: float = 2.0
-    """Evidence (sum of similarities) at which the memory has half its full effect."""
-    weight_min: float = 0.4
-    weight_max: float = 1.6
-
-
-_DEFAULT_VERDICT: Final = VerdictConfig()
+STRENGTH: Final = 0.75
+"""How far the multiplier of an agent's weight moves from 1 if all similar trades agree."""
+PRIOR: Final = 2.0
+"""Evidence (sum of similarities) at which the memory has half its full effect."""
+MULTIPLIER_MIN: Final = 0.4
+MULTIPLIER_MAX: Final = 1.6
 
 
 def _checked(trajectories: Trajectories) -> tuple[NDArray[Any], ...]:
@@ -285,15 +267,15 @@ def _checked(trajectories: Trajectories) -> tuple[NDArray[Any], ...]:
     return similarity, votes, sides, outcomes
 
 
-def verdict(trajectories: Trajectories, config: VerdictConfig | None = None) -> NDArray[np.float64]:
+def verdict(trajectories: Trajectories) -> NDArray[np.float64]:
     """Return a multiplier for each agent's weight, float64[n, agents]; 1.0 if there are no similar trades.
 
     An agent was right if it voted for the side that would have made money: the trade's side if the trade won, the other
     side if it lost. The similarity-weighted mean of this score, shrunk by a prior, sets the multiplier.
     """
-    chosen, trades = config or _DEFAULT_VERDICT, _checked(trajectories)
+    trades = _checked(trajectories)
     multipliers = np.empty(trades[1].shape[::2])
-    rate_agents(*trades, chosen.strength, chosen.prior, chosen.weight_min, chosen.weight_max, multipliers)
+    rate_agents(*trades, STRENGTH, PRIOR, MULTIPLIER_MIN, MULTIPLIER_MAX, multipliers)
     return multipliers
 
 

@@ -100,10 +100,6 @@ class LessonFile:
         self._flush()
         return self._connection.execute("SELECT * FROM lesson ORDER BY serial").fetchall()
 
-    def count(self) -> int:
-        self._flush()
-        return int(self._connection.execute("SELECT count(*) FROM lesson").fetchone()[0])
-
     def write(self, rows: Sequence[Row], moved: bool = False) -> None:
         """Insert or replace `rows` in one transaction. If `moved` is set, delete all existing rows first.
 

@@ -22,7 +22,7 @@ from core.strategy.plan.basis import Basis
 from core.strategy.plan.books import Books, books_at
 from core.strategy.plan.orders import Plan
 from core.strategy.planner import Planner
-from core.strategy.risk import RiskConfig, Sizing, position_sizing, var_calculation, within_value_at_risk
+from core.strategy.risk import Sizing, position_sizing, value_at_risk, within_value_at_risk
 from core.strategy.step_feed import StepFeed
 from core.strategy.user.answers import constant
 from core.timing.tracer import CycleTracer
@@ -43,14 +43,14 @@ class AgentMethod:
         planner: Planner,
         live: LiveSources,
         decision: DecisionConfig,
-        risk: RiskConfig,
+        var_max: float,
     ) -> None:
         self._state = state
         self._steps = steps
         self._planner = planner
         self._live = live
         self._decision = decision
-        self._risk = risk
+        self._var_max = var_max
         self._signals: Said | None = None
         """The votes at step `_voted_at`."""
         self._voted_at = -1
@@ -79,8 +79,8 @@ class AgentMethod:
         start_ns = perf_counter_ns()
         sizing = position_sizing(inputs)
         start_ns = tracer.timed("risk_position_sizing", start_ns)
-        wanted = var_calculation(inputs, target_weights(voted, sizing, self._decision))
-        sizing = within_value_at_risk(sizing, wanted, self._risk)
+        wanted = value_at_risk(inputs.returns, target_weights(voted, sizing, self._decision))
+        sizing = within_value_at_risk(sizing, wanted, self._var_max)
         tracer.timed("risk_var_calculation", start_ns)
         return voted, sizing
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from core.strategy.guarded import CPU_POLL_S, QUEUED_LIMITS_MAX, REMEDIES, START_MAX_S
 from core.strategy.load import sentence
-from core.strategy.model_process.link import Link, open_link
+from core.strategy.model_process.link import Link
 from core.strategy.model_process.messages import (
     Call,
     Called,
@@ -53,7 +53,7 @@ class ModelClient:
 
     async def _start(self) -> Loaded | Failed:
         try:
-            self._link = link = open_link()
+            self._link = link = Link()
         except OSError as error:
             return self.failure(Ended(f"could not be started: {error}"))
         response = link.request(self._load)

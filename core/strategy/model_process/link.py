@@ -15,7 +15,7 @@ import signal
 import socket
 import subprocess
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 import psutil
 
@@ -38,39 +38,11 @@ _NO_SPINNING: Final = {"OMP_WAIT_POLICY": "PASSIVE", "KMP_BLOCKTIME": "0", "OPEN
 """Idle threads that spin would take the cores from the fits of the host's other nodes. No result depends on this."""
 
 
-class Link(Protocol):
+class Link:
     """A node's connection to one model process."""
 
-    ended: asyncio.Future[Ended]
-    is_compiling: bool
-    """Whether the open request was compiling or importing at the last probe that the process replied to."""
-
-    def request(self, request: Request) -> asyncio.Future[Response]:
-        """Send a request. The previous one must have its response."""
-
-    def probe(self) -> None:
-        """Have `is_compiling` updated."""
-
-    def interrupt(self) -> None:
-        """End the open request at its next line of Python."""
-
-    def queued_s(self) -> float:
-        """Return how long the process has waited for a free processor; 0 where the system does not say."""
-
-    async def close(self, cause: str, *, is_patient: bool = False) -> str:
-        """End the process and its workers, and return what went wrong with its exit, or "".
-        With `is_patient`, a process that is still working gets `STOP_AT_WORK_S` more."""
-
-
-def open_link() -> Link:
-    """Start a model process. Raises OSError."""
-    return ProcessLink()
-
-
-class ProcessLink:
-    """The `Link` to a real process."""
-
     def __init__(self) -> None:
+        """Start the process. Raises OSError."""
         with contextlib.ExitStack() as on_failure, contextlib.ExitStack() as child_ends:
             self._socket, theirs = socket.socketpair()
             on_failure.enter_context(self._socket)
@@ -94,6 +66,7 @@ class ProcessLink:
         self._loop = asyncio.get_running_loop()
         self.ended: asyncio.Future[Ended] = self._loop.create_future()
         self.is_compiling = False
+        """Whether the open request was compiling or importing at the last probe that the process replied to."""
         self._response: asyncio.Future[Response] = self._loop.create_future()
         self._writer: asyncio.StreamWriter | None = None
         self._unsent: list[bytes | memoryview] = []
@@ -104,6 +77,7 @@ class ProcessLink:
         self._ending = asyncio.create_task(self._end_after_reading())
 
     def request(self, request: Request) -> asyncio.Future[Response]:
+        """Send a request. The previous one must have its response."""
         self._response = self._loop.create_future()
         self.is_compiling = False
         if self.ended.done():
@@ -115,18 +89,23 @@ class ProcessLink:
         return self._response
 
     def probe(self) -> None:
+        """Have `is_compiling` updated."""
         self._child.send_signal(PROBE_SIGNAL)
 
     def interrupt(self) -> None:
+        """End the open request at its next line of Python."""
         self._child.send_signal(INTERRUPT_SIGNAL)
 
     def queued_s(self) -> float:
+        """Return how long the process has waited for a free processor; 0 where the system does not say."""
         try:
             return int(Path(f"/proc/{self._child.pid}/schedstat").read_bytes().split()[1]) / 1e9
         except OSError:
             return 0.0
 
     async def close(self, cause: str, *, is_patient: bool = False) -> str:
+        """End the process and its workers, and return what went wrong with its exit, or "".
+        With `is_patient`, a process that is still working gets `STOP_AT_WORK_S` more."""
         self._cause = self._cause or cause
         self._is_patient = is_patient
         self._reading.cancel()

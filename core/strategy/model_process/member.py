@@ -8,10 +8,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from core.model.node_status import FitState, OwnParameter, StrategyStatus
 from core.model.records import Severity
+from core.session.project.imports import CODE_BYTES_MAX
 from core.session.strategy_source import StrategySource
 from core.strategy.fits.schedule import FIT_ATTRIBUTES
 from core.strategy.guarded import QUICK_S, GuardedStrategy
-from core.strategy.load import FILE_BYTES_MAX, sentence
+from core.strategy.load import sentence
 from core.strategy.model_process.client import ModelClient
 from core.strategy.model_process.fitter import FitMarket, Fitter
 from core.strategy.model_process.messages import Call, Called, Failed, Load, Loaded
@@ -33,7 +34,7 @@ def looks_fitted(source: StrategySource) -> bool:
     if source.file is None:
         return False
     try:
-        code = read_bytes(source.file, FILE_BYTES_MAX, "a strategy file")
+        code = read_bytes(source.file, CODE_BYTES_MAX, "a strategy file")
         if not any(name.encode() in code for name in FIT_ATTRIBUTES):
             return False
         classes = [each for each in ast.parse(code).body if isinstance(each, ast.ClassDef)]

@@ -186,15 +186,10 @@ def _choose(count: int, firsts: NDArray[np.int64], stop: int, seed: int) -> tupl
 # The forecast: what followed the most similar patterns, weighted by DTW distance.
 
 
-@dataclass(frozen=True, slots=True)
-class PatternConfig:
-    neighbours: int = 32
-    """Number of nearest patterns used for a forecast."""
-    prior_neighbours: float = 8.0
-    """Effective number of neighbours at which the confidence is halved."""
-
-
-_DEFAULTS: Final = PatternConfig()
+NEIGHBOURS: Final = 32
+"""Number of nearest patterns used for a forecast."""
+_PRIOR_NEIGHBOURS: Final = 8.0
+"""Effective number of neighbours at which the confidence is halved."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,10 +205,7 @@ class PatternForecast:
 
 
 def forecast_from_neighbours(
-    indices: NDArray[np.int64],
-    distances: NDArray[np.float32],
-    forward_return: NDArray[np.float64],
-    config: PatternConfig | None = None,
+    indices: NDArray[np.int64], distances: NDArray[np.float32], forward_return: NDArray[np.float64]
 ) -> PatternForecast:
     """Forecast from the k nearest patterns: `indices`, int64[n, k], and `distances`, float32[n, k], in any order.
 
@@ -227,6 +219,5 @@ def forecast_from_neighbours(
         raise ValueError(f"`distances` {distances.shape} and `indices` {indices.shape} must have the same 2-D shape")
     n, k = distances.shape
     followed, found = np.asarray(forward_return.take(indices), np.float64), np.empty((3, n))
-    prior = (config or _DEFAULTS).prior_neighbours
-    kernels.step.market.forecast(distances.astype(np.float64), followed, prior, np.empty(k), found)
+    kernels.step.market.forecast(distances.astype(np.float64), followed, _PRIOR_NEIGHBOURS, np.empty(k), found)
     return PatternForecast(found[0], found[1], found[2])

@@ -15,8 +15,8 @@ from core.model.toggles import DtwKernel
 from core.session.settings import Settings
 from core.strategy.patterns.gpu_search import GpuSearch
 from core.strategy.patterns.library import (
+    NEIGHBOURS,
     PRUNED_FROM,
-    PatternConfig,
     PatternForecast,
     PatternLibrary,
     forecast_from_neighbours,
@@ -61,7 +61,7 @@ class PatternMatcher:
         self._patterns = library.patterns
         self._forward_return = library.forward_return
         self._band_steps = settings.band_steps
-        self._neighbours = min(PatternConfig().neighbours, len(self._patterns))
+        self._neighbours = min(NEIGHBOURS, len(self._patterns))
         self._packed = pack_library(library.patterns, settings.band_steps)
         self._live: SlidingWindows | None = None
         self.latest: Neighbours | None = None

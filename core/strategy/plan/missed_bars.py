@@ -40,17 +40,23 @@ def extremes_of(closes: Mapping[int, list[int]] | None, proposals: NDArray[np.vo
     return tuple(pick(closes.get(at, [0])) for at in proposals["instrument"].tolist() for pick in (max, min))
 
 
+class _Prices(NamedTuple):
+    high: int
+    low: int
+    close: int
+
+    def extreme(self, direction: int) -> int:
+        return self.high if direction > 0 else self.low
+
+
 @dataclass(slots=True)
 class FetchedCloses:
     """One instrument's result of `fetch_closes`."""
 
-    closes: dict[int, int] = field(default_factory=dict)
-    """Closes in ticks, by step."""
+    bars: dict[int, _Prices] = field(default_factory=dict)
+    """Prices in ticks, by step."""
     problem: str = ""
     """Why the older closes are missing; empty if every request succeeded."""
-    lows: dict[int, int] = field(default_factory=dict)
-    """The lows of the same bars."""
-    highs: dict[int, int] = field(default_factory=dict)
 
 
 async def fetch_closes(
@@ -71,9 +77,7 @@ async def fetch_closes(
                     async with turns:
                         bars = await _fetch_page(source, market, at=at, steps=left[-PAGE_BARS:])
                     for step, (_, high, low, close, _) in bars.items():
-                        found[at].highs[step] = high
-                        found[at].lows[step] = low
-                        found[at].closes[step] = close
+                        found[at].bars[step] = _Prices(high, low, close)
                     left = left[:-PAGE_BARS]
         except (SourceError, TimeoutError) as error:
             found[at].problem = str(error) or "the requests timed out"
@@ -106,15 +110,6 @@ def _first_step(tracks: Tracks, late_fills: Mapping[int, int], *, at: int, lots:
         return undecided
     # A stop price that was stated after the fill says nothing about earlier bars.
     return max(undecided, late_fills[at]) if tracks.distances[at].stop_ticks else late_fills[at]
-
-
-class _Prices(NamedTuple):
-    high: int
-    low: int
-    close: int
-
-    def extreme(self, direction: int) -> int:
-        return self.high if direction > 0 else self.low
 
 
 class MissedBars:
@@ -163,9 +158,7 @@ class MissedBars:
         if not old:
             return
         for at, fetched in (await fetch_closes(self._source, self._market, old)).items():
-            bars = self._fetched.get(at, {})
-            for missed, close in fetched.closes.items():
-                bars[missed] = _Prices(fetched.highs[missed], fetched.lows[missed], close)
+            bars = self._fetched.get(at, {}) | fetched.bars
             self._fetched[at] = {missed: bar for missed, bar in bars.items() if missed >= step - FETCHED_MAX}
             if fetched.problem:
                 symbol = self._market.traded.symbols[at]

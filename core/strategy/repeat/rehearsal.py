@@ -63,7 +63,7 @@ def rehearse(job: Rehearsal, replayer: Replayer, watch: Stopwatch) -> list[Call]
         progress = max(count / len(steps), min((watch.elapsed_s() - began_s) / _USUAL_S, count / _STEPS_MIN))
         row = layout.row_of(step)
         length = min(HISTORY, row + 1 - setup.data.first_priced_row)
-        market = replayer.market(row, length, step=step, **account.inputs(), **job.extras)
+        market = replayer.bars.market(row, length, step=step, **account.inputs(), **job.extras)
         replayer.confinement.denied = ""
         try:
             answer = runner.signals(Question(market, setup.toggles, setup.parameters, leads=True), [])

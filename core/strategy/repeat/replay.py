@@ -7,13 +7,12 @@ import sqlite3
 import sys
 from collections.abc import Collection
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 
 from core.market.events import MarketData
 from core.model.findings import Dependence
-from core.model.instrument_state import Cause
 from core.session.project.importing import project_modules
 from core.strategy.api import Market, Strategy
 from core.strategy.fits.schedule import MODEL_ROUNDING, FitSchedule, FitWindow
@@ -71,7 +70,7 @@ class Replayer:
     def __init__(self, loader: Loader, setup: Setup, confinement: Confinement, clock: Clock) -> None:
         self._loader = loader
         self._setup = setup
-        self._bars = BarHistory(setup.data)
+        self.bars = BarHistory(setup.data)
         self._clock = clock
         self._clock_shifts = 0
         self._varied: Collection[Dependence] = ()
@@ -118,7 +117,7 @@ class Replayer:
         data = self._setup.data
         terms = self.runner.terms
         if terms is None:
-            return market_before(starting_at(data, row) if is_new_session else data, self._bars, cash)
+            return market_before(starting_at(data, row) if is_new_session else data, self.bars, cash)
         if is_new_session and not terms.every:
             return fit_bars(data, FitWindow(max(0, row - terms.bars), row)).market(cash)
         return (self._setup.fit or fit_bars(data, FitSchedule(terms, data).at_row(row))).market(cash)
@@ -133,7 +132,7 @@ class Replayer:
         """Repeat a call with its sampled remembered values."""
         if self._failure is not None:
             return self._failure
-        market = self.market(call.row, call.length, step=call.step, **call.inputs)
+        market = self.bars.market(call.row, call.length, step=call.step, **call.inputs)
         self._set_clock(call)
         self.confinement.denied = ""
         self.runner.remembered = call.remembered
@@ -142,14 +141,6 @@ class Replayer:
             return fields_of(self.runner.checked(result, market.symbols))
         except (Exception, SystemExit) as error:
             return self.failure(error)
-
-    def market(self, row: int, length: int, **inputs: Any) -> Market:
-        data = self._setup.data
-        past = self._bars.at(row)
-        causes = [] if data.causes is None else data.causes[row].tolist()
-        states = [Cause(cause).state.value for cause in causes]
-        time_ns = data.time_ns(row) - data.date_offset_ns
-        return Market(past.closes(length), data.spec.symbols, time_ns=time_ns, past=past, states=states, **inputs)
 
     def failure(self, error: BaseException) -> Failure:
         denied = self.confinement.denied

@@ -12,7 +12,6 @@ import numpy as np
 from core.market.layout import HISTORY
 from core.market.live.history_need import HistoryNeed
 from core.model.errors import ConfigError
-from core.model.instrument_state import Cause
 from core.model.toggles import SWITCH_OF_KEY
 from core.session.strategy_source import parse_parameters, strategy_sources
 from core.strategy.api import Market, Strategy
@@ -154,16 +153,5 @@ def _need_of(kind: type[Strategy]) -> HistoryNeed:
 
 
 def _market_at(inputs: Inputs, sample: Sample) -> Market:
-    data = inputs.data
-    past = BarHistory(data).at(sample.row)
-    causes = [] if data.causes is None else data.causes[sample.row].tolist()
-    return Market(
-        past.closes(min(HISTORY, sample.row + 1 - data.first_priced_row)),
-        data.spec.symbols,
-        cash=inputs.cash,
-        step=sample.step,
-        time_ns=data.time_ns(sample.row) - data.date_offset_ns,
-        past=past,
-        states=[Cause(cause).state.value for cause in causes],
-        **sample.extras,
-    )
+    length = min(HISTORY, sample.row + 1 - inputs.data.first_priced_row)
+    return BarHistory(inputs.data).market(sample.row, length, cash=inputs.cash, step=sample.step, **sample.extras)

@@ -139,14 +139,14 @@ def _history_of(opened: OpenedMarket) -> MarketData:
 
 
 def _forecast(settings: Settings, data: MarketData, row: int) -> tuple[object, ...]:
-    from core.strategy.patterns.library import PatternConfig, forecast_from_neighbours, library_of
+    from core.strategy.patterns.library import NEIGHBOURS, forecast_from_neighbours, library_of
     from kernels.dtw_sliding import start_sliding
     from kernels.dtw_topk import library_topk, pack_library
 
     library = library_of(settings, data)
     latest = start_sliding(data.closes(row + 1 - settings.window_steps, row + 1), settings.band_steps)
     packed = pack_library(library.patterns, settings.band_steps)
-    neighbours = min(PatternConfig().neighbours, len(library.patterns))
+    neighbours = min(NEIGHBOURS, len(library.patterns))
     indices, distances = library_topk(latest.windows, packed, neighbours, latest.band, latest.hulls)
     forecast = forecast_from_neighbours(indices, distances, library.forward_return)
     return forecast.expected_return, forecast.deviation, forecast.confidence

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from core.market.events import MarketData, PanelEvents
 from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import HISTORY_ROWS
+from core.model.instrument_state import Cause
 from core.strategy.api import Bars, Market
 from net.frozen import dataclass
 
@@ -78,6 +79,15 @@ class BarHistory:
 
     def at(self, row: int) -> PastBars:
         return PastBars(self._closes, self._bars, self._times, row + 1, self._known, self._columns, self._data)
+
+    def market(self, row: int, length: int, **inputs: Any) -> Market:
+        """Return the `Market` with the `length` bars up to `row`. `inputs` are its further keyword arguments."""
+        data = self._data
+        past = self.at(row)
+        causes = [] if data.causes is None else data.causes[row].tolist()
+        states = [Cause(cause).state.value for cause in causes]
+        time_ns = data.time_ns(row) - data.date_offset_ns
+        return Market(past.closes(length), data.spec.symbols, time_ns=time_ns, past=past, states=states, **inputs)
 
     def until(self, row: int, rows: int) -> Bars:
         return self.at(row).bars(rows)

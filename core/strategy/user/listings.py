@@ -152,10 +152,10 @@ class BlankedMarket(Market):
 
     @cached_property
     def inputs(self) -> AgentInputs:
-        from core.strategy.inputs import AgentInputs, with_listings  # imports numba, which most strategies do not need
+        from core.strategy.inputs import AgentInputs  # imports numba, which most strategies do not need
 
         whole = self._whole.inputs
-        names = (each.name for each in fields(AgentInputs) if each.name != "returns")
+        names = (each.name for each in fields(AgentInputs) if each.name not in ("returns", "listed"))
         arrays = {name: self._if_listed(getattr(whole, name)) for name in names}
         returns = np.ascontiguousarray(self._if_listed(whole.returns.T).T)
-        return with_listings(AgentInputs(returns=returns, **arrays), None if self._is_listed.all() else self._is_listed)
+        return AgentInputs(returns=returns, listed=None if self._is_listed.all() else self._is_listed, **arrays)

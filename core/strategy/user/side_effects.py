@@ -17,6 +17,7 @@ import numpy as np
 
 from core.session.project.importing import project_modules
 from core.strategy.api import Strategy
+from core.strategy.user.variables import with_nested
 
 _OUTSIDE: Final = frozenset(
     {"write", "writelines", "writerow", "write_text", "write_bytes", "to_csv", "to_parquet", "save", "savetxt"}
@@ -78,7 +79,7 @@ def _has_effects(kind: type[Strategy], instance: Mapping[str, object] | None) ->
         if not isinstance(function, FunctionType) or function in visited or function.__module__ not in modules:
             continue
         visited.add(function)
-        for code in _with_nested(function.__code__):
+        for code in with_nested(function.__code__):
             variables = _shared_variables(function, code)
             if not _OUTSIDE.isdisjoint(code.co_names) or _writes(code, variables, attributes):
                 return True
@@ -92,13 +93,6 @@ def _has_effects(kind: type[Strategy], instance: Mapping[str, object] | None) ->
                     pending += map(vars(value).get, code.co_names)
             pending += [value for name, value in members if name in code.co_names]
     return False
-
-
-def _with_nested(code: CodeType) -> Iterator[CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _with_nested(constant)
 
 
 def _shared_variables(function: FunctionType, code: CodeType) -> dict[str, object]:

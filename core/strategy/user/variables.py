@@ -50,12 +50,16 @@ def set_variables(strategy: Strategy, namespace: dict[str, Any], values: Mapping
                 setattr(owner, name, pickle.loads(value))
 
 
-def names_in(code: CodeType) -> Iterator[str]:
-    """Yield the names of the globals and attributes that `code` uses, including its nested functions."""
-    yield from code.co_names
+def with_nested(code: CodeType) -> Iterator[CodeType]:
+    yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from names_in(constant)
+            yield from with_nested(constant)
+
+
+def names_in(code: CodeType) -> list[str]:
+    """Return the names of the globals and attributes that `code` uses, including its nested functions."""
+    return [name for each in with_nested(code) for name in each.co_names]
 
 
 class _Globals:

@@ -7,13 +7,14 @@ from dataclasses import astuple, replace
 import numpy as np
 import pytest
 
-from core.strategy.agents import all_votes, channel_place, price_votes, situation_vectors
+from core.strategy.agents import all_votes, price_votes, situation_vectors
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import agent_inputs
 from core.strategy.memory.bank import Trajectories, record_of_side, verdict
 from core.strategy.patterns.library import forecast_from_neighbours
 from kernels import readiness
 from kernels.indicator_table import Column, indicator_table
+from kernels.step.market import channel_place
 from kernels.timeline import span_times
 
 
@@ -37,7 +38,15 @@ def whole_step(closes: np.ndarray) -> list[bytes]:
     inputs = agent_inputs(closes, indicator_table(closes))
     votes = all_votes(inputs, forecast, rng.uniform(-1, 1, 6))
     combined, record = combine(votes, verdict(trades())), record_of_side(trades(), np.ones(6, np.int8))
-    arrays = (*astuple(inputs), *astuple(forecast), situation_vectors(inputs), votes, *astuple(combined), *record)
+    arrays = (
+        inputs.returns,
+        *inputs.for_kernels(),
+        *astuple(forecast),
+        situation_vectors(inputs),
+        votes,
+        *astuple(combined),
+        *record,
+    )
     return [each.tobytes() for each in arrays]
 
 
@@ -52,7 +61,8 @@ def test_price_votes_follow_their_formulas() -> None:
     closes = history(252)
     inputs = agent_inputs(closes)
     np.testing.assert_array_equal(inputs.returns, (closes[:, 1:] / closes[:, :-1] - 1.0).T)
-    table, z, place = inputs.indicators.T, inputs.indicators[:, Column.Z_SCORE], channel_place(inputs)
+    table, z = inputs.indicators.T, inputs.indicators[:, Column.Z_SCORE]
+    place = np.array(list(map(channel_place, inputs.close, table[Column.DONCHIAN_LOWER], table[Column.DONCHIAN_UPPER])))
     trend = table[Column.MOMENTUM] / (inputs.volatility * np.sqrt(20))
     expected = [
         0.5 * np.tanh(trend) + 0.5 * np.tanh(table[Column.MACD] / np.maximum(table[Column.ATR], 1e-12)),

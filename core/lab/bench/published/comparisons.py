@@ -23,7 +23,7 @@ from core.observe.analysis.interleaved import InterleavedExperiment, Result
 from core.observe.client.client import SwarmClient
 from core.session.settings import load_settings
 from core.session.store import SessionError
-from core.strategy.patterns.library import PatternConfig, mined_library
+from core.strategy.patterns.library import NEIGHBOURS, mined_library
 from kernels.dtw_batch import library_distances_batch
 from kernels.dtw_topk import library_topk, pack_library
 
@@ -110,7 +110,7 @@ async def library_rows(patterns: int) -> Rows:
     Raises DisagreementError if the two kernels find different nearest distances.
     """
     settings = load_settings()
-    length, band, k = settings.window_steps, settings.band_steps, PatternConfig().neighbours
+    length, band, k = settings.window_steps, settings.band_steps, NEIGHBOURS
     with scratch() as folder:
         path = folder / "resampled.npz"
         write_library(path, patterns + WINDOWS, length, SEED)

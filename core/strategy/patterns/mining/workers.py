@@ -105,7 +105,10 @@ class Centre:
         return int(numbers[distances.sum(axis=1, dtype=np.float64).argmin()])
 
 
-def run_task(task: Assign | Centre) -> Numbers:
+Task = Assign | Centre
+
+
+def run_task(task: Task) -> Numbers:
     return task.run()
 
 
@@ -117,8 +120,6 @@ IN_FLIGHT_MIN: Final = 16
 
 TASKS_A_THREAD: Final = 3
 """Tasks submitted per Dask worker thread: one runs while the others wait at the worker."""
-
-Task = Assign | Centre
 
 
 class WorkersError(RuntimeError):

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from core.strategy.inputs import agent_inputs
-from core.strategy.risk import Windows, position_sizing, value_at_risk_or_floor, var_calculation
+from core.strategy.risk import Windows, position_sizing, value_at_risk, value_at_risk_or_floor
 
 
 def closes_of(steps: int) -> np.ndarray:
@@ -24,7 +24,7 @@ def test_default_sizes_are_those_of_the_risk_stage(steps: int) -> None:
 @pytest.mark.parametrize("steps", [3, 41, 252])
 def test_the_bound_never_hides_a_value_at_risk_above_the_floor(steps: int) -> None:
     inputs, weights = agent_inputs(closes_of(steps)), np.array([1.0, -0.5, 0.3, -0.2])
-    exact = var_calculation(inputs, weights).worse
+    exact = value_at_risk(inputs.returns, weights)
     for floor in np.geomspace(1e-4, 1.0, 60).tolist():
         assert value_at_risk_or_floor(inputs.returns, weights, floor) == pytest.approx(max(exact, floor), rel=1e-12)
 

@@ -26,7 +26,7 @@ from core.session.strategy_source import strategy_source
 from core.strategy.agents import DIMENSIONS
 from core.strategy.memory.file import MemoryFileError
 from core.strategy.patterns.library import library_of
-from core.strategy.risk import RiskConfig, var_calculation
+from core.strategy.risk import value_at_risk
 from core.strategy.trader import Trader
 from core.timing.tracer import CycleTimes
 from tests.support.market.recordings import panel
@@ -139,7 +139,7 @@ def test_a_swarm_that_holds_nothing_yet_wants_no_more_than_its_value_at_risk_all
         rows = asyncio.run(plan_step(trader, step))
         weights = rows["target"] * trader.marks / CASH
         inputs = trader._steps.prices().inputs
-        assert var_calculation(inputs, weights).worse <= RiskConfig().value_at_risk_max * (1 + 1e-9)
+        assert value_at_risk(inputs.returns, weights) <= 0.03 * (1 + 1e-9)
         _, sizing = trader.step_facts().intent
         cut += sizing.scale < 1.0
     trader.close()

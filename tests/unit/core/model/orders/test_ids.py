@@ -81,6 +81,6 @@ def test_each_instrument_counts_in_its_own_tick_and_lot_and_money_in_one_quantum
 
 
 def test_a_scale_that_is_made_of_one_tick_and_one_lot_holds_for_each() -> None:
-    tick, lot = DecimalScale("0.01"), DecimalScale("1")
-    scale = MarketScale(("A", "B"), tick, lot, DecimalScale("0.01"))
-    assert (scale.ticks, scale.lots, scale.order_lots) == ((tick, tick), (lot, lot), (1, 1))
+    scale = MarketScale.of(("A", "B"), "0.01", "1")
+    assert [str(each.step) for each in (*scale.ticks, *scale.lots)] == ["0.01", "0.01", "1", "1"]
+    assert scale.order_lots == (1, 1)

@@ -10,11 +10,11 @@ import pytest
 
 from core.model.state.portfolio import ClosedTrade
 from core.strategy.memory.bank import (
+    MULTIPLIER_MAX,
+    MULTIPLIER_MIN,
     BankConfig,
-    Learned,
     ReasoningBank,
     Trajectories,
-    VerdictConfig,
     record_of_side,
     verdict,
 )
@@ -113,9 +113,9 @@ def test_wins_losses_and_what_teaches_nothing(tmp_path: Path) -> None:
     bank = ReasoningBank(tmp_path / "m.sqlite", INSTRUMENTS, DIMENSIONS)
     bank.observe(3, unit(np.random.default_rng(0), INSTRUMENTS), np.zeros((INSTRUMENTS, 6)))
     closed = [trade(1, 3, 200), trade(2, 3, -200), trade(3, 3, 1), trade(4, 99, 200), trade(1, 3, 200)]
-    assert bank.learn(closed) == Learned(wins=1, losses=1, skipped=3)
-    assert bank.learn(closed) == Learned(wins=0, losses=0, skipped=5)
-    assert bank.learn([]) == Learned(0, 0, 0)
+    for trades in (closed, closed, []):
+        bank.learn(trades)
+        assert len(bank) == 2
     bank.close()
     with sqlite3.connect(tmp_path / "m.sqlite") as connection:
         assert connection.execute("SELECT profit FROM lesson ORDER BY slot").fetchall() == [(200,), (-200,)]
@@ -126,7 +126,7 @@ def test_capacity_holds_in_memory_and_in_the_file_and_the_dull_go_first(tmp_path
     config = BankConfig(capacity=128)
     bank = filled_bank(path, 1000, config)
     assert len(bank) == 128
-    assert bank._file.count() == 128
+    assert len(bank._file.load()) == 128
     serials = np.sort(bank._serial[:128])
     assert serials[-1] == 999
     assert len(np.unique(serials)) == 128
@@ -155,8 +155,8 @@ def test_of_the_old_the_useful_stay(tmp_path: Path) -> None:
 def test_one_call_with_more_than_fits_keeps_the_last(tmp_path: Path) -> None:
     bank = filled_bank(tmp_path / "m.sqlite", 128, BankConfig(capacity=128))
     bank.observe(500, unit(np.random.default_rng(1), INSTRUMENTS), np.zeros((INSTRUMENTS, 6)))
-    learned = bank.learn([trade(n, 500, 77) for n in range(1000, 1400)])
-    assert (learned.wins, learned.skipped) == (32, 368)
+    bank.learn([trade(n, 500, 77) for n in range(1000, 1400)])
+    assert bank._serial.max() == 128 + 32 - 1
     assert len(bank) == 128
     bank.close()
 
@@ -167,7 +167,7 @@ def test_a_smaller_capacity_keeps_the_youngest(tmp_path: Path) -> None:
     small = ReasoningBank(path, INSTRUMENTS, DIMENSIONS, config=BankConfig(capacity=128))
     assert len(small) == 128
     assert small._serial[:128].min() == 172
-    assert small._file.count() == 128
+    assert len(small._file.load()) == 128
     small.close()
 
 
@@ -206,7 +206,8 @@ def test_a_file_that_somebody_holds_is_an_error_at_once_and_nothing_is_learned(t
         bank.learn([trade(100, 9, 200)])
     assert (len(bank), bank.digest) == (4, digest)
     other.execute("ROLLBACK")
-    assert bank.learn([trade(100, 9, 200)]).wins == 1
+    bank.learn([trade(100, 9, 200)])
+    assert len(bank) == 5
     other.close()
     bank.close()
 
@@ -219,9 +220,10 @@ def test_a_full_disk_is_an_error_and_nothing_is_learned(tmp_path: Path) -> None:
     bank._file._connection.execute(f"PRAGMA max_page_count={pages}")
     with pytest.raises(MemoryFileError, match="full"):
         bank.learn(trades)
-    assert len(bank) == bank._file.count() == 4
+    assert len(bank) == len(bank._file.load()) == 4
     bank._file._connection.execute("PRAGMA max_page_count=1000000")
-    assert bank.learn(trades).wins == 300
+    bank.learn(trades)
+    assert len(bank) == 304
     bank.close()
 
 
@@ -243,10 +245,10 @@ def test_the_verdict_trusts_who_was_right(vote: int, side: int, outcome: float, 
     assert (np.delete(weights, 2, axis=1) == 1.0).all()
 
 
-def test_the_verdict_is_bounded() -> None:
-    config = VerdictConfig(strength=100.0)
-    assert verdict(one_memory(1, 1, 1.0), config)[0, 2] == config.weight_max
-    assert verdict(one_memory(1, 1, -1.0), config)[0, 2] == config.weight_min
+def test_the_verdict_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.strategy.memory.bank.STRENGTH", 100.0)
+    assert verdict(one_memory(1, 1, 1.0))[0, 2] == MULTIPLIER_MAX
+    assert verdict(one_memory(1, 1, -1.0))[0, 2] == MULTIPLIER_MIN
 
 
 def test_the_record_of_a_side_ignores_the_other() -> None:
@@ -265,9 +267,9 @@ def test_the_record_of_a_side_ignores_the_other() -> None:
 def test_absorbed_lessons_count_at_once_and_reach_the_file_with_the_next_write(tmp_path: Path) -> None:
     bank = filled_bank(tmp_path / "memory.sqlite", 4)
     bank.absorb([trade(10, 0, 300), trade(11, 0, -300)])
-    assert (len(bank), bank._file.count(), bank.is_saved) == (6, 4, False)
-    assert bank.learn([trade(10, 0, 300)]) == Learned(0, 0, 1)
-    assert (len(bank), bank._file.count(), bank.is_saved) == (6, 6, True)
+    assert (len(bank), len(bank._file.load()), bank.is_saved) == (6, 4, False)
+    bank.learn([trade(10, 0, 300)])
+    assert (len(bank), len(bank._file.load()), bank.is_saved) == (6, 6, True)
     bank.absorb([trade(12, 0, 300)])
     digest = bank.digest
     bank.close()

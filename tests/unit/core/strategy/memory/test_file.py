@@ -30,7 +30,7 @@ def test_rows_that_arrive_during_a_checkpoint_are_written_after_it(tmp_path: Pat
         with file._turn:
             file.write([row(4)])
     with closing(LessonFile(path, 9, 1, 1)) as file:
-        assert file.count() == 4
+        assert len(file.load()) == 4
 
 
 def test_a_checkpoint_keeps_commits_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
