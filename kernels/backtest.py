@@ -19,11 +19,10 @@ class LikelihoodRatio(NamedTuple):
 
 
 class TrafficLight(NamedTuple):
-    """The result of Basel's traffic-light test: zone, cumulative binomial probability, and multiplier increase."""
+    """The result of Basel's traffic-light test: its zone and the cumulative binomial probability."""
 
     zone: str
     cumulative: float
-    increase: float | None
 
 
 def kupiec(violations: int, steps: int, level: float) -> LikelihoodRatio:
@@ -69,21 +68,16 @@ def conditional_coverage(violations: NDArray[np.bool_], level: float) -> Likelih
     return LikelihoodRatio(statistic, math.exp(-statistic / 2.0))
 
 
-_INCREASES = (0.0, 0.0, 0.0, 0.0, 0.0, 0.40, 0.50, 0.65, 0.75, 0.85, 1.0)
-
-
 def traffic_light(violations: int, steps: int = 250, level: float = 0.99) -> TrafficLight:
     """Return Basel's zone: green below a cumulative probability of 95 %, yellow below 99.99 %, otherwise red.
 
-    The increase of the capital multiplier is published only for 250 steps at 99 %, and is None otherwise. Source: Basel
-    Committee 1996, Supervisory framework for the use of backtesting, table 2. Raises ValueError for counts out of range
-    or a bad level.
+    Source: Basel Committee 1996, Supervisory framework for the use of backtesting, table 2. Raises ValueError for
+    counts out of range or a bad level.
     """
     _check_counts(violations, steps)
     cumulative = _binomial_cumulative(violations, steps, 1.0 - checked_level(level))
     zone = "green" if cumulative < 0.95 else "yellow" if cumulative < 0.9999 else "red"
-    published = (steps, level) == (250, 0.99)
-    return TrafficLight(zone, cumulative, _INCREASES[min(violations, len(_INCREASES) - 1)] if published else None)
+    return TrafficLight(zone, cumulative)
 
 
 def _binomial_cumulative(count: int, trials: int, probability: float) -> float:

@@ -60,15 +60,15 @@ def use() -> Path:
     return directory
 
 
-def remove_stale(now_s: float | None = None) -> list[Path]:
+def remove_stale() -> list[Path]:
     """Remove other kernel versions' directories that were unused for `UNUSED_DAYS_MAX` days, and return their paths.
 
-    now_s: Unix time, by default the current time. Nothing is removed if the user chose the cache directory.
+    Nothing is removed if the user chose the cache directory.
     """
     current = use()
     if os.environ.get(VARIABLE) != os.environ.get(_OURS):
         return []
-    oldest = (time.time() if now_s is None else now_s) - UNUSED_DAYS_MAX * 86_400.0
+    oldest = time.time() - UNUSED_DAYS_MAX * 86_400.0
     removed = []
     for directory in current.parent.iterdir():
         doomed = directory.with_name(f"{directory.name}.{os.getpid()}")
@@ -213,8 +213,7 @@ def _processor() -> str:
 
 def _candidates() -> Iterable[Path]:
     yield user_cache_path("tradetui") / "numba"
-    user = os.getuid() if hasattr(os, "getuid") else os.environ.get("USERNAME", "user")
-    yield Path(tempfile.gettempdir()) / f"tradetui-numba-{user}"
+    yield Path(tempfile.gettempdir()) / f"tradetui-numba-{os.getuid()}"
 
 
 def _first_usable(roots: Iterable[Path], key: str) -> Path:
@@ -241,6 +240,6 @@ def _usable(directory: Path) -> bool:
         owned = [path.stat() for path in (directory, directory.parent)]
     except OSError:
         return False
-    if hasattr(os, "getuid") and any(s.st_uid != os.getuid() or s.st_mode & 0o022 for s in owned):
+    if any(s.st_uid != os.getuid() or s.st_mode & 0o022 for s in owned):
         return False
     return os.access(directory, os.W_OK)

@@ -57,15 +57,6 @@ def read_only(array: NDArray[Any]) -> NDArray[Any]:
     return view
 
 
-def checked_series(name: str, values: Any) -> NDArray[np.float64]:
-    """Validate a non-empty float32 or float64 series like `checked`, and return it as float64."""
-    dtype = np.float32 if getattr(values, "dtype", None) == np.float32 else np.float64
-    series = checked(name, values, dtype, 1).astype(np.float64)
-    if not series.size:
-        raise ValueError(f"{name} must have 1 step or more")
-    return series
-
-
 def checked_band(band: int) -> int:
     """Validate and return the half-width of a Sakoe-Chiba band. Raises ValueError unless it is an integer >= 0."""
     if isinstance(band, bool) or not isinstance(band, (int, np.integer)) or band < 0:

@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kernels import numpy_dtw
-from kernels.checks import checked, checked_band, checked_series, shaped
+from kernels.checks import checked, checked_band, shaped
 from kernels.compiled import njit
 from kernels.dtw_pair import pair_distance
 from kernels.readiness import is_compiled
@@ -64,35 +64,14 @@ def _distance_of_lists(a: list[float], b: list[float], band: int) -> float:
 def library_distances_python(window: NDArray[np.float32], patterns: NDArray[np.float32], band: int) -> NDArray[Any]:
     """Return the DTW distance from one window to every pattern, computed in plain Python.
 
-    window: float32 [steps]; patterns: float32 [patterns, steps]. Returns float32 [patterns]. Raises ValueError as
-    `dtw_distance`.
+    window: float32 [steps]; patterns: float32 [patterns, steps]. Returns float32 [patterns]. Raises ValueError on
+    unequal or no length, NaN, infinity, or a negative band.
     """
-    return library_distances_python_range(window, patterns, band, 0, len(patterns))
-
-
-def library_distances_python_range(
-    window: NDArray[np.float32], patterns: NDArray[np.float32], band: int, start: int, stop: int
-) -> NDArray[Any]:
-    """Run `library_distances_python` on patterns start..stop-1 only, so that a caller can yield between chunks.
-
-    Returns float32 [stop - start]. Raises ValueError as `dtw_distance`, and when the range leaves the library.
-    """
-    if not 0 <= start <= stop <= len(patterns):
-        raise ValueError(f"patterns {start} to {stop} are not within the library of {len(patterns)}")
-    window, patterns = _checked_library(window, patterns[start:stop])
+    window, patterns = _checked_library(window, patterns)
     band = checked_band(band)
     values = window.tolist()
     distances = [_distance_of_lists(values, pattern, band) for pattern in patterns.tolist()]
     return np.array(distances, np.float32)
-
-
-def dtw_distance(a: NDArray[Any], b: NDArray[Any], band: int) -> float:
-    """Return the DTW distance of two series from a compiled float64 kernel, bit-identical to plain Python.
-
-    a, b: float32 or float64 [m], m >= 1. Raises ValueError on unequal or no length, NaN, infinity, or a negative band.
-    """
-    first, second = _checked_pair(a, b)
-    return float(pair_distance(first, second, checked_band(band), np.empty(first.size + 1)))
 
 
 def library_distances_scalar(
@@ -100,7 +79,7 @@ def library_distances_scalar(
 ) -> NDArray[np.float32]:
     """Return the DTW distance from one window to every pattern, from a compiled float64 kernel, one pair at a time.
 
-    window: float32 [steps]; patterns: float32 [patterns, steps]. Raises ValueError as `dtw_distance`.
+    The arguments, the errors and the bits of the result are those of `library_distances_python`.
     """
     window, patterns = _checked_library(window, patterns)
     band = checked_band(band)
@@ -124,13 +103,6 @@ def _each_pair(window: Any, patterns: Any, band: int) -> Any:
             b[j] = patterns[k, j]
         distances[k] = pair_distance(a, b, band, row)
     return distances
-
-
-def _checked_pair(a: Any, b: Any) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    first, second = checked_series("a", a), checked_series("b", b)
-    if first.size != second.size:
-        raise ValueError(f"a and b must have the same length, got {first.size} and {second.size}")
-    return first, second
 
 
 def _checked_library(window: Any, patterns: Any) -> tuple[NDArray[np.float32], NDArray[np.float32]]:

@@ -68,14 +68,11 @@ class PackedLibrary(NamedTuple):
     """[patterns, steps]: the patterns before packing."""
     blocks: NDArray[np.float32]
     """The patterns in the layout of `pack_patterns`; also valid input for `library_distances_batch`."""
-    lower: NDArray[np.float32]
-    """Lower envelopes in the layout of `blocks`."""
-    upper: NDArray[np.float32]
     band: int
-    segments: NDArray[np.float32] | None = None
+    segments: NDArray[np.float32]
     """float32 [blocks, segments, 3, LANES]: each segment's sum of the pattern, its lower and its upper envelope,
-    divided by the square root of the segment's length. The search reads these in place of `lower` and `upper`."""
-    largest: float = 0.0
+    divided by the square root of the segment's length."""
+    largest: float
     """The largest magnitude in `patterns`."""
 
 
@@ -93,7 +90,7 @@ def pack_library(patterns: NDArray[np.float32], band: int) -> PackedLibrary:
     # Every warping path begins and ends in the corners, so these steps have no envelope.
     segments[:, (0, -1), 1:] = segments[:, (0, -1), :1]
     largest = float(max(patterns.max(), -patterns.min()))
-    return PackedLibrary(np.ascontiguousarray(patterns), *parts, band, segments, largest)
+    return PackedLibrary(np.ascontiguousarray(patterns), blocks, band, segments, largest)
 
 
 @functools.lru_cache(maxsize=8)
@@ -136,9 +133,6 @@ def library_topk(
     if m < _PRUNED_STEPS_MIN:
         _smallest(library_distances_batch(windows, library.blocks, n, library.band), indices, distances)
         return indices, distances
-    if library.segments is None:
-        library = pack_library(library.patterns, band)
-    assert library.segments is not None
     if hulls is None:
         hulls = read_only(_hulls(windows, library.band))
     summaries = np.empty((len(windows), len(_segment_edges(m)), 3), np.float32)

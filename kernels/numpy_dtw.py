@@ -19,7 +19,7 @@ def distances(windows: NDArray[Any], patterns: NDArray[Any], band: int) -> NDArr
     """Return the DTW distance from every window to every pattern, float32 [q, n], without checking the arguments.
 
     windows: float32 or float64 [q, m]; patterns: same dtype, [m, n], one row per step. In float64 the result is that of
-    `kernels.dtw.dtw_distance`, rounded to float32. In float32 the relative error is about 1e-6 at m = 64; unlike
+    `kernels.dtw.library_distances_python`. In float32 the relative error is about 1e-6 at m = 64; unlike
     the compiled batch, this uses no fused multiply-add.
     """
     q, n = windows.shape[0], patterns.shape[1]

@@ -13,7 +13,7 @@ from typing import Final
 
 TRADING: Final = (
     "dtw_batch", "timeline", "indicators", "market", "weighing", "risk", "nearest", "dtw_topk", "dtw_topk_short",
-    "dtw_sliding", "dtw_pair", "dtw_scalar",
+    "dtw_sliding", "dtw_scalar",
 )  # fmt: skip
 """The names in `kernels.warm.KERNELS`, in order of compilation, for callers that must not import numba."""
 

@@ -60,12 +60,12 @@ def sobol_shocks(shifts: NDArray[np.uint32], first: int, out: NDArray[np.float32
     _shocks(_TABLE, shifts, first, out)
 
 
-def sobol_stretches(freedom: int, dimension: int, shift: Any, first: int, out: NDArray[np.float32]) -> None:
+def sobol_stretches(freedom: int, dimension: int, shift: Any, out: NDArray[np.float32]) -> None:
     """Fill `out`, float32 [draws], with the factors that turn normal shocks into Student-t ones.
 
-    A factor is sqrt((freedom - 2) / chi-squared), drawn from one `dimension` of the Sobol points from index `first` on.
+    A factor is sqrt((freedom - 2) / chi-squared), drawn from one `dimension` of the Sobol points.
     """
-    _stretches(freedom, _TABLE[dimension], shift, first, out)
+    _stretches(freedom, _TABLE[dimension], shift, out)
 
 
 @njit(cache=True)
@@ -102,9 +102,9 @@ def _shocks(table: Any, shifts: Any, first: int, out: Any) -> None:
 
 
 @njit(cache=True, nogil=True)
-def _stretches(freedom: int, directions: Any, shift: Any, first: int, out: Any) -> None:
+def _stretches(freedom: int, directions: Any, shift: Any, out: Any) -> None:
     bits = np.empty(out.size, np.uint32)
-    _walk(directions, shift, first, bits)
+    _walk(directions, shift, 0, bits)
     for p in range(out.size):
         chi_squared = chi_squared_quantile((np.float64(bits[p]) + 0.5) * 2.0**-32, freedom)
         out[p] = math.sqrt((freedom - 2) / chi_squared)

@@ -10,24 +10,16 @@ from numpy.typing import NDArray
 from kernels.step.declare import fills, kernel, reads
 
 
-def exclusive_time(
-    starts: NDArray[np.int64], ends: NDArray[np.int64], spans: NDArray[np.int64], depths: NDArray[np.int64]
-) -> NDArray[np.int64]:
-    """Return each span's exclusive time within one cycle, int64[k] in nanoseconds.
-
-    starts, ends: int64[m], nanoseconds, one interval per span call, starts <= ends; spans: int64[m], the index of each
-    interval's span; depths: int64[k], each span's nesting depth. The results sum to the length of the union of all
-    intervals. Each instant is attributed to the deepest open interval. Among equally deep ones it goes to the one that
-    closes last, because its parent is waiting for that one (the critical path of a join).
-    """
-    exclusive: NDArray[np.int64] = span_times(starts, ends, spans, depths)[0]
-    return exclusive
-
-
 def span_times(
     starts: NDArray[np.int64], ends: NDArray[np.int64], spans: NDArray[np.int64], depths: NDArray[np.int64]
 ) -> NDArray[np.int64]:
-    """Return int64[2, spans]. Row 0 is each span's `exclusive_time`; row 1 is the total time that it was open."""
+    """Return int64[2, k] in nanoseconds: each span's exclusive time within one cycle, and the time that it was open.
+
+    starts, ends: int64[m], nanoseconds, one interval per span call, starts <= ends; spans: int64[m], the index of each
+    interval's span; depths: int64[k], each span's nesting depth. The exclusive times sum to the length of the union of
+    all intervals. Each instant is attributed to the deepest open interval. Among equally deep ones it goes to the one
+    that closes last, because its parent is waiting for that one (the critical path of a join).
+    """
     times = np.zeros((3, len(depths)), np.int64)
     # Sorted here, because numba takes seconds to compile a sort.
     _share_out(starts, ends, spans, depths, starts.argsort(kind="stable"), np.empty(len(starts), np.int64), times)

@@ -47,39 +47,37 @@ def cornish_fisher_rises(skewness: float, kurtosis: float, level: float) -> bool
     return slope - (6.0 * z * z - 5.0) * skewness**2 / 36.0 > 0.0
 
 
-def ewma_deviations(returns: NDArray[np.float64], decay: float = DECAY) -> NDArray[np.float64]:
+def ewma_deviations(returns: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return the EWMA volatility before each step, followed by that after the last step: float64 [t + 1].
 
     returns: float64 [t] with mean about 0, t >= 2. The variance starts with the mean square of all returns when there
     are fewer than 30, else of the first 30. Source: RiskMetrics technical document (1996). Raises ValueError on NaN,
-    wrong dtype or rank, fewer than 2 returns, or a decay outside (0, 1).
+    wrong dtype or rank, or fewer than 2 returns.
     """
     returns = checked("returns", returns, np.float64, 1)
     if returns.size < 2:
         raise ValueError(f"{returns.size} returns are too few, 2 is the least")
-    if not 0.0 < decay < 1.0:
-        raise ValueError(f"decay must lie between 0 and 1, got {decay!r}")
     variance = np.empty(returns.size + 1)
     variance[0] = np.square(returns[:30]).mean()
     for step, square in enumerate(np.square(returns)):
-        variance[step + 1] = decay * variance[step] + (1.0 - decay) * square
+        variance[step + 1] = DECAY * variance[step] + (1.0 - DECAY) * square
     return np.sqrt(variance)
 
 
-def ewma_var_es(returns: NDArray[np.float64], level: float, decay: float = DECAY) -> tuple[float, float]:
+def ewma_var_es(returns: NDArray[np.float64], level: float) -> tuple[float, float]:
     """Return the zero-mean normal VaR and shortfall at the latest EWMA volatility. Arguments as `ewma_deviations`."""
-    deviation = float(ewma_deviations(returns, decay)[-1])
+    deviation = float(ewma_deviations(returns)[-1])
     quantile = _NORMAL.inv_cdf(checked_level(level))
     return quantile * deviation, normal_es_multiplier(level) * deviation
 
 
-def filtered_historical_var_es(returns: NDArray[np.float64], level: float, decay: float = DECAY) -> tuple[float, float]:
+def filtered_historical_var_es(returns: NDArray[np.float64], level: float) -> tuple[float, float]:
     """Return the historical VaR and shortfall after rescaling each past return to the latest EWMA volatility.
 
     A return whose preceding volatility is 0 is not rescaled. Source: Hull and White 1998, Incorporating volatility
     updating into the historical simulation method. Arguments and errors as `ewma_deviations`.
     """
-    deviations = ewma_deviations(returns, decay)
+    deviations = ewma_deviations(returns)
     before = deviations[:-1]
     ratio = np.divide(deviations[-1], before, out=np.ones_like(before), where=before > 0.0)
     return historical_var_es((returns * ratio)[:, None], np.ones(1), level)

@@ -44,7 +44,7 @@ _TIMES: Final = np.arange(2, dtype=np.int64)
 KERNELS: Final[tuple[Kernel, ...]] = (
     # ordered by how much a trading cycle gains from each
     Kernel("dtw_batch", lambda: dtw_batch.library_distances_batch(_ROWS, dtw_batch.pack_patterns(_ROWS), 2, 1)),
-    Kernel("timeline", lambda: timeline.exclusive_time(_TIMES, _TIMES + 1, _TIMES, _TIMES)),
+    Kernel("timeline", lambda: timeline.span_times(_TIMES, _TIMES + 1, _TIMES, _TIMES)),
     Kernel("indicators", lambda: indicator_table.start_indicators(np.ones((1, 64)))),
     Kernel("market", lambda: declare.compile_group("market")),
     Kernel("weighing", lambda: declare.compile_group("weighing")),
@@ -53,7 +53,6 @@ KERNELS: Final[tuple[Kernel, ...]] = (
     Kernel("dtw_topk", lambda: dtw_topk.library_topk(_ROWS, dtw_topk.pack_library(_ROWS, 1), 1, 1)),
     Kernel("dtw_topk_short", lambda: dtw_topk.library_topk(_SHORT, dtw_topk.pack_library(_SHORT, 1), 1, 1)),
     Kernel("dtw_sliding", lambda: dtw_sliding.slide(dtw_sliding.start_sliding(np.ones((2, 8)), 1), np.ones(2))),
-    Kernel("dtw_pair", lambda: dtw.dtw_distance(_WINDOW, _WINDOW, 1)),
     Kernel("dtw_scalar", lambda: dtw.library_distances_scalar(_WINDOW, _ROWS, 1)),
 )
 
@@ -62,7 +61,6 @@ _ASSETS: Final = (np.zeros(2), np.eye(2), np.ones(2))
 ON_DEMAND: Final[tuple[Kernel, ...]] = (
     Kernel("monte_carlo", lambda: loss_tail.loss_tail(monte_carlo.monte_carlo_losses(*_ASSETS, 8, 1, degrees=3), 0.9)),
     Kernel("sobol", lambda: monte_carlo.monte_carlo_losses(*_ASSETS, 8, 1, degrees=3, sobol=True)),
-    Kernel("scenarios", lambda: monte_carlo.scenario_var_es(np.zeros((1, 8), np.float32), np.ones(1), 0.9)),
 )
 """Kernels that trading does not use. `tradetui risk`, `mine` and the benchmarks compile them on demand."""
 

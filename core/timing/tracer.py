@@ -2,7 +2,7 @@
 
 While a cycle runs, the tracer only appends (span, start, end); the totals are computed once, when it ends. Encoding and
 sending run on the same thread while the cycle waits for votes, so they overlap waiting spans of equal depth.
-`kernels.timeline.exclusive_time` describes which span such time is attributed to.
+`kernels.timeline.span_times` describes which span such time is attributed to.
 """
 
 from __future__ import annotations

@@ -46,7 +46,7 @@ def monte_carlo_tails(
     All portfolios have the same number of assets, and portfolio i has the seed `first_seed` + i. Raises ValueError as
     `kernels.monte_carlo.monte_carlo_losses` and `kernels.loss_tail.loss_tail`.
     """
-    check_draws(paths, 0, first_seed, degrees)
+    check_draws(paths, first_seed, degrees)
     whole = whole_losses.py_func(paths, checked_level(level))
     tail_size = max((1.0 - level) * paths, float(whole))
     at_once = max(1, min(len(portfolios), LOSSES_AT_ONCE // paths))

@@ -9,10 +9,18 @@ from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 from numpy.typing import NDArray
 
-from kernels.dtw import dtw_distance, library_distances_scalar, z_normalise
+from kernels.dtw import library_distances_scalar, z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
-from kernels.dtw_topk import _lower_bounds, _segment_edges, _summarise, envelope, library_topk, pack_library
-from tests.support.kernel_steps import dtw_distance_python
+from kernels.dtw_topk import (
+    _lower_bounds,
+    _segment_edges,
+    _summarise,
+    envelope,
+    library_topk,
+    pack_library,
+    pattern_envelopes,
+)
+from tests.support.kernel_steps import dtw_distance, dtw_distance_python
 from tests.support.tiers import sized
 
 Rows = NDArray[np.float32]
@@ -106,10 +114,8 @@ def test_bounds_are_tight_enough_to_prune() -> None:
 @given(libraries())
 def test_envelopes_bound_the_patterns_and_so_the_distance(case: tuple[Rows, Rows, int]) -> None:
     windows, patterns, band = case
-    n, steps = patterns.shape
-    library = pack_library(patterns, band)
-    lower = library.lower.transpose(0, 2, 1).reshape(-1, steps)[:n]
-    upper = library.upper.transpose(0, 2, 1).reshape(-1, steps)[:n]
+    steps = patterns.shape[1]
+    lower, upper = pattern_envelopes(patterns, band)
     for i in range(steps):
         near = patterns[:, max(0, i - band) : i + band + 1]
         np.testing.assert_array_equal(lower[:, i], near.min(axis=1))

@@ -23,7 +23,7 @@ from core.strategy.patterns.library import (
 )
 from core.timing.thread_sampling import sampled
 from core.timing.tracer import CycleTracer
-from kernels.dtw import library_distances_python_range, library_distances_scalar
+from kernels.dtw import library_distances_python, library_distances_scalar
 from kernels.dtw_batch import library_distances_batch
 from kernels.dtw_sliding import SlidingWindows, slide, start_sliding
 from kernels.dtw_topk import library_topk, pack_library
@@ -160,8 +160,8 @@ class PatternMatcher:
         for window in windows:
             parts = []
             for start in range(0, len(self._patterns), PYTHON_CHUNK):
-                stop = min(start + PYTHON_CHUNK, len(self._patterns))
-                parts.append(library_distances_python_range(window, self._patterns, self._band_steps, start, stop))
+                patterns = self._patterns[start : start + PYTHON_CHUNK]
+                parts.append(library_distances_python(window, patterns, self._band_steps))
                 await asyncio.sleep(0)
             rows.append(np.concatenate(parts))
         return np.stack(rows)

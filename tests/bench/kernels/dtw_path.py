@@ -13,8 +13,9 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from kernels.checks import checked_band, checked_series
+from kernels.checks import checked_band
 from kernels.compiled import njit
+from tests.support.kernel_steps import checked_series
 
 _DIAGONAL, _ABOVE, _LEFT = 0, 1, 2
 

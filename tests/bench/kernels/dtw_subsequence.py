@@ -17,12 +17,13 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from kernels.checks import checked, checked_band, checked_series
+from kernels.checks import checked, checked_band
 from kernels.compiled import njit
 from kernels.dtw import CONSTANT, TINY, z_normalise
 from kernels.dtw_batch import block_distances, new_row
 from kernels.dtw_topk import envelope
 from kernels.simd import LANES, load, maximum, multiply, multiply_add, smallest_lane, splat, store, subtract
+from tests.support.kernel_steps import checked_series
 
 CHUNK: Final = 1024
 """Number of windows after which the running sums restart from a new origin, to keep rounding errors small."""

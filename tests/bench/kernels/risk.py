@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
 from core.lab.bench.harness import Rows, timed
 from core.lab.bench.rows import Row, agree
 from kernels.loss_tail import loss_tail
-from kernels.monte_carlo import draw_scenarios, monte_carlo_losses, scenario_var_es
+from kernels.monte_carlo import monte_carlo_losses
 from kernels.risk import parametric_var_es
 from tests.bench.kernels.timing import OURS, against_fastest
 from tests.bench.kernels.windows import panel_closes
@@ -27,7 +25,7 @@ Figures = tuple[float, float]
 
 
 async def risk_rows(rounds: int) -> Rows:
-    """Time the Monte Carlo value at risk against numpy, both with new random draws and with fixed scenarios.
+    """Time the Monte Carlo value at risk against numpy.
 
     Also compare Sobol points with random draws, by time and by the root-mean-square error of the value at risk.
     """
@@ -38,7 +36,6 @@ async def risk_rows(rounds: int) -> Rows:
     deviation = math.sqrt(weights @ covariance @ weights)
     error = deviation * math.sqrt(LEVEL * (1.0 - LEVEL) / PATHS) / 0.103136
     random = np.random.default_rng(1)
-    count = int((1.0 - LEVEL) * PATHS)
 
     def ours(seed: int = 1) -> Figures:
         return loss_tail(monte_carlo_losses(mean, covariance, weights, PATHS, seed), LEVEL)
@@ -66,21 +63,3 @@ async def risk_rows(rounds: int) -> Rows:
         1e6 * math.sqrt(sum((side(seed)[0] - exact) ** 2 for seed in seeds) / ERROR_SEEDS) for side in (by_points, ours)
     ]
     yield [Row("risk.montecarlo.sobol.error", "1e-6", errors[0], "random draws", errors[1], errors[1] / errors[0])]
-
-    scenarios = draw_scenarios(mean, covariance, PATHS, 1)
-    rows = np.ascontiguousarray(scenarios.T)
-    narrow = weights.astype(np.float32)
-
-    def tail(profit: NDArray[np.float32]) -> Figures:
-        profit.partition(count)
-        return -float(profit[count]), -float(profit[:count].mean())
-
-    calls: dict[str, Callable[[], Figures]] = {
-        OURS: lambda: scenario_var_es(scenarios, weights, LEVEL),
-        "numpy float32, paths by assets": lambda: tail(rows @ narrow),
-        "numpy float32, assets by paths": lambda: tail(narrow @ scenarios),
-    }
-    for call in calls.values():
-        agree("risk.montecarlo.fixed", np.array(calls[OURS]()), np.array(call()), 1e-5)
-    sides = {side: timed(call, CALLS) for side, call in calls.items()}
-    yield [await against_fastest("risk.montecarlo.fixed", rounds, sides)]

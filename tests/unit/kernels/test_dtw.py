@@ -14,9 +14,7 @@ import pytest
 from numpy.typing import NDArray
 
 from kernels.dtw import (
-    dtw_distance,
     library_distances_python,
-    library_distances_python_range,
     library_distances_scalar,
     z_normalise,
 )
@@ -24,7 +22,7 @@ from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import library_topk, pack_library
 from kernels.instruction_sets import available
 from kernels.simd import INSTRUCTIONS, LANES
-from tests.support.kernel_steps import dtw_distance_python
+from tests.support.kernel_steps import dtw_distance, dtw_distance_python
 
 
 def walks(seed: int, count: int, steps: int) -> NDArray[np.float32]:
@@ -120,16 +118,6 @@ def test_tie_with_a_bound_equal_to_the_best_distance_goes_to_the_lower_index() -
     library = pack_library(np.stack([tight] + [loose] * (LANES + 5)), 1)
     indices, distances = library_topk(window[None], library, 1, 1)
     assert (indices[0, 0], distances[0, 0]) == (0, 2.0)
-
-
-def test_chunks_of_the_python_library_make_the_whole() -> None:
-    patterns, window = walks(5, 7, 9), walks(6, 1, 9)[0]
-    whole = library_distances_python(window, patterns, 2)
-    chunks = [library_distances_python_range(window, patterns, 2, start, min(start + 3, 7)) for start in (0, 3, 6)]
-    np.testing.assert_array_equal(np.concatenate(chunks), whole)
-    assert library_distances_python_range(window, patterns, 2, 4, 4).size == 0
-    with pytest.raises(ValueError, match="patterns 5 to 8"):
-        library_distances_python_range(window, patterns, 2, 5, 8)
 
 
 def test_z_normalise() -> None:

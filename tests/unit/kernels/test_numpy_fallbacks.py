@@ -16,7 +16,7 @@ from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import envelope, library_topk, pack_library, pattern_envelopes
 from kernels.indicator_table import indicator_table
 from kernels.risk import portfolio_var_es
-from kernels.timeline import exclusive_time
+from kernels.timeline import span_times
 from kernels.warm import KERNELS
 from tests.support.kernel_steps import dtw_distance_python
 
@@ -112,8 +112,8 @@ def test_exclusive_times_are_the_compiled_ones():
     starts = generator.integers(0, 1000, 50)
     ends = starts + generator.integers(0, 300, 50)
     spans, depths = generator.integers(0, 6, 50), np.array([0, 1, 1, 2, 2, 3])
-    expected = exclusive_time(starts, ends, spans, depths)
-    np.testing.assert_array_equal(in_numpy(exclusive_time, starts, ends, spans, depths), expected)
+    expected = span_times(starts, ends, spans, depths)
+    np.testing.assert_array_equal(in_numpy(span_times, starts, ends, spans, depths), expected)
 
 
 def test_errors_are_the_same(numpy_only):

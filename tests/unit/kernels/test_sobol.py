@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -12,10 +12,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kernels.loss_tail import loss_tail
-from kernels.monte_carlo import draw_scenarios, monte_carlo_losses
+from kernels.monte_carlo import monte_carlo_losses
 from kernels.risk import parametric_var_es
 from kernels.sobol import DIMENSIONS_MAX, chi_squared_quantile, normal_quantile
-from tests.support.kernel_steps import scenario_losses, sobol_points
+from tests.support.kernel_steps import sobol_points
 
 MEAN = np.linspace(-1e-3, 2e-3, 10)
 _MIX = np.random.default_rng(0).standard_normal((10, 10))
@@ -66,30 +66,18 @@ def test_chi_squared_quantile(freedom: int, quantiles: tuple[float, ...]) -> Non
 @settings(max_examples=25, deadline=None)
 @given(
     st.integers(1, 10),
-    st.lists(st.integers(1, 700), min_size=1, max_size=4),
+    st.integers(1, 2_800),
+    st.integers(1, 700),
     st.integers(0, 2**64 - 1),
     st.sampled_from([None, 3, 4, 9]),
 )
 def test_paths_have_the_same_bits_however_they_are_split(
-    n: int, sizes: list[int], seed: int, degrees: int | None
+    n: int, paths: int, at_once: int, seed: int, degrees: int | None
 ) -> None:
-    arguments = (MEAN[:n], COVARIANCE[:n, :n].copy(), WEIGHTS[:n])
-    options: dict[str, Any] = {"degrees": degrees, "sobol": True}
-    whole = monte_carlo_losses(*arguments, sum(sizes), seed, **options)
-    starts = np.cumsum([0, *sizes[:-1]])
-    with ThreadPoolExecutor(3) as threads:
-        parts = threads.map(
-            lambda part: monte_carlo_losses(*arguments, part[0], seed, first_path=int(part[1]), **options),
-            zip(sizes, starts, strict=True),
-        )
-        np.testing.assert_array_equal(np.concatenate(list(parts)), whole)
-
-
-@pytest.mark.parametrize("degrees", [None, 5])
-def test_fixed_scenarios_of_a_seed_are_its_fresh_draws(degrees: int | None) -> None:
-    fresh = monte_carlo_losses(MEAN, COVARIANCE, WEIGHTS, 1_001, 9, degrees=degrees, sobol=True)
-    scenarios = draw_scenarios(MEAN, COVARIANCE, 1_001, 9, degrees=degrees, sobol=True)
-    np.testing.assert_allclose(scenario_losses(scenarios, WEIGHTS), fresh, atol=2e-6)
+    arguments = (MEAN[:n], COVARIANCE[:n, :n].copy(), WEIGHTS[:n], paths, seed)
+    whole = monte_carlo_losses(*arguments, degrees=degrees, sobol=True)
+    with patch("kernels.monte_carlo._DRAWS_AT_ONCE", at_once):
+        np.testing.assert_array_equal(monte_carlo_losses(*arguments, degrees=degrees, sobol=True), whole)
 
 
 def figures(covariance: np.ndarray[Any, Any], seeds: range, **options: Any) -> np.ndarray[Any, Any]:
@@ -98,18 +86,17 @@ def figures(covariance: np.ndarray[Any, Any], seeds: range, **options: Any) -> n
     return np.array([loss_tail(of_one, 0.975) for of_one in losses])
 
 
-def test_errors_are_smaller_than_those_of_random_and_of_antithetic_draws() -> None:
+def test_errors_are_smaller_than_those_of_random_draws() -> None:
     # as shares are: much in common, and a part of their own
     covariance = 2e-4 * (0.4 + 0.6 * np.eye(10))
     exact = np.array(parametric_var_es(MEAN, covariance, WEIGHTS, 0.975))
     seeds = range(24)
     errors = {
         name: np.sqrt(np.square(figures(covariance, seeds, **options) - exact).mean(axis=0))
-        for name, options in {"random": {}, "antithetic": {"antithetic": True}, "sobol": {"sobol": True}}.items()
+        for name, options in {"random": {}, "sobol": {"sobol": True}}.items()
     }
     # 4,096 points do the work of four times as many draws, and more
     assert (errors["sobol"] < 0.5 * errors["random"]).all(), errors
-    assert (errors["sobol"] < 0.5 * errors["antithetic"]).all(), errors
 
 
 @pytest.mark.parametrize(("degrees", "quantile"), [(3, 3.182446), (4, 2.776445), (5, 2.570582), (30, 2.042272)])
@@ -126,5 +113,3 @@ def test_what_cannot_be_is_refused() -> None:
     assert monte_carlo_losses(*wide, 8, 1, sobol=True).shape == (8,)
     with pytest.raises(ValueError, match="40 assets need 41 Sobol dimensions"):
         monte_carlo_losses(*wide, 8, 1, degrees=4, sobol=True)
-    with pytest.raises(ValueError, match="choose one"):
-        draw_scenarios(MEAN, COVARIANCE, 8, 1, antithetic=True, sobol=True)

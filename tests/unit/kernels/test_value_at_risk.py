@@ -49,18 +49,16 @@ def test_kupiec_has_the_published_figures() -> None:
 
 
 def test_basels_table() -> None:
-    # table 2 of the 1996 framework: cumulative probability in %, zone, increase
+    # table 2 of the 1996 framework: cumulative probability in %, and zone
     table = [
-        (8.11, "green", 0.0), (28.58, "green", 0.0), (54.32, "green", 0.0), (75.81, "green", 0.0),
-        (89.22, "green", 0.0), (95.88, "yellow", 0.4), (98.63, "yellow", 0.5), (99.60, "yellow", 0.65),
-        (99.89, "yellow", 0.75), (99.97, "yellow", 0.85), (99.99, "red", 1.0),
+        (8.11, "green"), (28.58, "green"), (54.32, "green"), (75.81, "green"),
+        (89.22, "green"), (95.88, "yellow"), (98.63, "yellow"), (99.60, "yellow"),
+        (99.89, "yellow"), (99.97, "yellow"), (99.99, "red"),
     ]  # fmt: skip
-    for violations, (percent, zone, increase) in enumerate(table):
+    for violations, (percent, zone) in enumerate(table):
         light = traffic_light(violations)
-        assert (light.zone, light.increase) == (zone, increase)
+        assert light.zone == zone
         assert 100 * light.cumulative == pytest.approx(percent, abs=0.0055)
-    assert traffic_light(40).increase == 1.0
-    assert traffic_light(3, 500, 0.99).increase is None
 
 
 def test_independence_worked_by_hand() -> None:
@@ -89,12 +87,12 @@ def test_tests_reject_about_as_often_as_they_say() -> None:
 
 
 def test_ewma_worked_by_hand() -> None:
-    deviations = ewma_deviations(np.array([0.03, -0.04]), 0.9)
+    deviations = ewma_deviations(np.array([0.03, -0.04]))
     first = (0.0009 + 0.0016) / 2
-    second = 0.9 * first + 0.1 * 0.0009
-    expected = [first, second, 0.9 * second + 0.1 * 0.0016]
+    second = 0.94 * first + 0.06 * 0.0009
+    expected = [first, second, 0.94 * second + 0.06 * 0.0016]
     np.testing.assert_allclose(np.square(deviations), expected)
-    var, es = ewma_var_es(np.array([0.03, -0.04]), 0.95, 0.9)
+    var, es = ewma_var_es(np.array([0.03, -0.04]), 0.95)
     assert var == pytest.approx(1.644854 * deviations[-1], rel=1e-6)
     assert es == pytest.approx(2.062713 * deviations[-1], rel=1e-6)
 
@@ -143,7 +141,6 @@ def test_moments_of_known_distributions() -> None:
         (lambda: christoffersen(np.zeros(1, bool)), "too few"),
         (lambda: ewma_deviations(np.array([0.0, np.nan])), "is nan"),
         (lambda: ewma_deviations(np.zeros(1)), "too few"),
-        (lambda: ewma_deviations(np.zeros(3), 1.0), "decay must"),
         (lambda: component_var(np.zeros(2), np.eye(3), np.ones(3), 0.95), "do not fit"),
     ],
 )

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from core.model.spans import INDEX, MEANING, NAMES, PARENT, ROOT
 from core.timing.tracer import CycleTracer, timer_cost_ns
-from kernels.timeline import exclusive_time
+from kernels.timeline import span_times
 
 
 def _finish(intervals: list[tuple[str, int, int]], wall_ns: int) -> dict[str, float]:
@@ -105,7 +105,7 @@ def test_exclusive_times_sum_to_the_union(intervals: list[tuple[str, int, int]])
     arrays = [np.array([row[i] for row in intervals], np.int64) for i in (1, 2)]
     spans = np.array([INDEX[row[0]] for row in intervals], np.int64)
     depths = np.arange(len(NAMES), dtype=np.int64)
-    exclusive = exclusive_time(arrays[0], arrays[1], spans, depths)
+    exclusive = span_times(arrays[0], arrays[1], spans, depths)[0]
     assert exclusive.sum() == covered.sum()
     assert (exclusive >= 0).all()
 
