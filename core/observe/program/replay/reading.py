@@ -76,14 +76,19 @@ class _Blocking:
     step: int
 
 
-def read_flow(cycle: CycleEvents, reading: Reading) -> Flow:
-    """Return the flow of `cycle`, whose last step is the cycle's end. Raises UndecidedError."""
-    return _Reader(cycle, reading).flow()
+def read_flow(cycle: CycleEvents, reading: Reading, waits_max: int) -> Flow:
+    """Return the flow of `cycle`, whose last step is the cycle's end. Raises UndecidedError, also beyond `waits_max`.
+
+    A lane that takes the results of n others one by one waits for all of them each time, which makes n² waits.
+    """
+    return _Reader(cycle, reading, waits_max).flow()
 
 
 class _Reader:
-    def __init__(self, cycle: CycleEvents, reading: Reading) -> None:
+    def __init__(self, cycle: CycleEvents, reading: Reading, waits_max: int) -> None:
         self._cycle = cycle
+        self._waits_left = waits_max
+        self._has_any_ended = False
         self._is_hopeful = reading is Reading.HOPEFUL
         self._flow = Flow(places={_INTERPRETER: 1})
         self._start = self._flow.add({})
@@ -156,6 +161,7 @@ class _Reader:
         self._steps[event] = lane.step
         if event is self._last_events[event.lane] and event.time_ms < self._cycle.wall_ms:
             lane.has_ended = not lane.is_waiting and (lane.is_task or event.kind in (Link.ENDED, Link.FREED))
+            self._has_any_ended |= lane.has_ended
             if lane.has_ended and lane.is_task and lane.creator is not None:
                 # The task goes on in untimed code. Whoever waits for it waits for what it has started.
                 lane.creator.children += [each for each in lane.children if not each.has_ended]
@@ -200,8 +206,10 @@ class _Reader:
 
     def _advance(self, lane: _Lane, time_ms: float) -> None:
         """Add the step in which `lane` runs until `time_ms`, after it has waited for the lanes that ended meanwhile."""
-        awaitable = [each for each in lane.children if lane.present_depth <= each.depth and each not in self._marked]
-        self._join(lane, awaitable, time_ms)
+        if self._has_any_ended:  # Otherwise, starting n lanes would look through the children n times.
+            depth = lane.present_depth
+            awaitable = [each for each in lane.children if depth <= each.depth and each not in self._marked]
+            self._join(lane, awaitable, time_ms)
         blocking = self._blocking
         if lane.is_on_loop and blocking.end_ms > max(lane.time_ms, time_ms - AT_ONCE_MS):
             # What the lane awaited became ready at some time during the blocking calls.
@@ -229,7 +237,11 @@ class _Reader:
         done = [each for each in ended if not each.was_cancelled] or ended
         if max(each.time_ms for each in done) < last_ms - AT_ONCE_MS:  # They failed by themselves.
             done = ended
-        if self._is_hopeful and len(done) < len(children):
+        is_quorum = self._is_hopeful and len(done) < len(children)
+        self._waits_left -= len(children if is_quorum else done)
+        if self._waits_left < 0:
+            raise UndecidedError("the cycle has too many calls")
+        if is_quorum:
             self._quorums.append((len(self._flow.steps), children))
             self._flow.steps.append(Step({}, quorum=len(done)))
             self._wait(lane, len(self._flow.steps) - 1, until_ms=last_ms)

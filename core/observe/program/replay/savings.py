@@ -70,8 +70,9 @@ class Savings:
             raise UndecidedError("the cycle has too many calls")
         self._budget -= 10 * (len(cycle.intervals) + len(cycle.links))
         events = cycle_events(cycle, names)
-        hopeful = read_flow(events, Reading.HOPEFUL)
-        cautious = read_flow(events, Reading.CAUTIOUS)
+        waits_max = STEPS_MAX // (len(FACTORS) + 1)  # With more, not even one stage could be replayed.
+        hopeful = read_flow(events, Reading.HOPEFUL, waits_max)
+        cautious = read_flow(events, Reading.CAUTIOUS, waits_max)
         most_ms = self._savings_ms(hopeful, record)
         least_ms = most_ms if cautious == hopeful else self._savings_ms(cautious, record)
         return np.hstack((most_ms, least_ms))

@@ -10,7 +10,7 @@ import pytest
 
 from core.model.loop import Span
 from core.model.messages import cycle_from_dict, cycle_to_dict
-from core.observe.analysis.prediction.gains import span_gains
+from core.observe.analysis.prediction.gains import span_gains, undecided_savings_ms
 from core.observe.program import messages
 from core.observe.program.cycles import CycleBuilder
 from core.observe.program.replay import savings
@@ -212,6 +212,24 @@ def test_cycles_beyond_the_budget_repeat_the_last_replay_and_one_that_is_too_lar
     assert str(span_gains(gathered().records(500, count=20), {})["a"].halved) == "1.09×"
     monkeypatch.setattr(savings, "STEPS_MAX", 5)
     assert gathered().halved(500) == "≥300 ≥320 450"
+
+
+def test_reading_ends_early_if_a_lane_takes_the_results_of_many_tasks_one_by_one(monkeypatch):
+    def taken_in_turn(count):
+        cycle = Recorded()
+        for task in range(count):
+            cycle.task("a", 2 + task, 0, 50 + 2 * task)
+            cycle.call("b", OWN, 50.1 + 2 * task, 50.6 + 2 * task, flags=0)
+        return cycle.records(50 + 2 * count)[0]
+
+    flows = []
+    read_flow = savings.read_flow
+    monkeypatch.setattr(savings, "read_flow", lambda *arguments: flows.append(read_flow(*arguments)) or flows[-1])
+    record = taken_in_turn(400)
+    assert not flows
+    assert np.allclose(record.savings_ms, undecided_savings_ms(record))
+    taken_in_turn(20)
+    assert len(flows) == 2
 
 
 def test_the_savings_reach_a_monitor_and_a_recording_and_an_old_recording_gets_bounds():
