@@ -17,12 +17,7 @@ from core.model.records import CycleRecord
 from core.model.spans import NAMES
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.observe.analysis.prediction.gains import Prediction, predict
-from core.observe.analysis.prediction.swarm import (
-    OPINIONS,
-    VOTE,
-    SwarmCycles,
-    recorded_cycles,
-)
+from core.observe.analysis.prediction.swarm import OPINIONS, VOTE, SwarmCycles, recorded_cycles
 from core.observe.analysis.stages import ACTS_ON, plain_name
 
 ENCODING: Final = "quic_message_serialization"
@@ -114,14 +109,18 @@ def estimate(recorded: SwarmCycles, key: str) -> Prediction:
 
 
 def what_if(cycles: Sequence[CycleRecord], settings: Mapping[str, object], keys: Sequence[str]) -> Projection:
-    """Return the largest speed-up of `cycles`, which ran under one setting, from pressing all `keys`.
+    """Return `largest_gain` for `cycles`, which ran under one setting."""
+    if not cycles:
+        return Projection(1.0, "no cycle has run")
+    return largest_gain(recorded_cycles(cycles, settings), settings, keys)
+
+
+def largest_gain(recorded: SwarmCycles, settings: Mapping[str, object], keys: Sequence[str]) -> Projection:
+    """Return the largest speed-up of the `recorded` cycles from pressing all `keys`.
 
     Batching divides the time of consensus by the decisions in a batch, and the other toggles are taken to save all the
     time of their spans. A key that selects a slower value, such as that of a toggle that is already on, saves nothing.
     """
-    if not cycles:
-        return Projection(1.0, "no cycle has run")
-    recorded = recorded_cycles(cycles, settings)
     toggles = recorded.toggles
     faster = [key for key in keys if rank(pressed(toggles, key), key) >= rank(toggles, key)]
     after = replace(recorded, toggles=reduce(pressed, faster, toggles))

@@ -26,7 +26,7 @@ from core.model.toggles import (
 from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.stages import plain_name
-from core.observe.analysis.what_if import shortened_spans, what_if
+from core.observe.analysis.what_if import largest_gain, shortened_spans
 from core.observe.report.evidence import Evidence
 from core.observe.report.experiment_words import fill_clause, fill_harm, fill_words
 from core.observe.report.profile import Profile
@@ -161,7 +161,7 @@ def _is_off(toggles: Toggles, name: str) -> bool:
 def _one(evidence: Evidence, profile: Profile, keys: tuple[str, ...], days: Mapping[str, float]) -> Optimisation:
     summary = profile.summary
     found = _experiment(evidence, keys)
-    projection = what_if(evidence.cycles, evidence.settings.model_dump(), keys)
+    projection = largest_gain(profile.recorded, evidence.settings.model_dump(), keys)
     names = [row.name for row in profile.table.rows]
     acted = {span for key in keys for span in shortened_spans(key, names)}
     share = sum(row.exclusive_share for row in profile.table.rows if row.name in acted)

@@ -13,6 +13,7 @@ from core.model.records import CycleRecord, OrderState
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.model.toggles import Toggles
 from core.observe.analysis.bootstrap import median_interval, quotient_intervals
+from core.observe.analysis.prediction.swarm import SwarmCycles, recorded_cycles
 from core.observe.analysis.promptness import FillSummary, summarise_fills
 from core.observe.analysis.statistics import (
     SpanTable,
@@ -171,6 +172,7 @@ class Profile:
     kernels: tuple[KernelFigure, ...]
     settings: tuple[SettingFigure, ...]
     table: SpanTable
+    recorded: SwarmCycles
 
     def share(self, name: str) -> float:
         """Return the share of wall time that `name` and its nested spans take on the critical path."""
@@ -189,6 +191,7 @@ def make_profile(evidence: Evidence) -> Profile:
         kernels=_kernels(evidence.by_toggles),
         settings=tuple(_setting(toggles, found) for toggles, found in evidence.by_toggles.items()),
         table=table,
+        recorded=recorded_cycles(cycles, evidence.settings.model_dump()),
     )
 
 

@@ -10,7 +10,6 @@ from core.observe.analysis.adviser import Suggestion, advise, untried
 from core.observe.analysis.captions import CaptionKind
 from core.observe.analysis.conclusion import Conclusion
 from core.observe.analysis.prediction.gains import predict
-from core.observe.analysis.prediction.swarm import recorded_cycles
 from core.observe.analysis.results.change import Context
 from core.observe.analysis.results.table import ResultTable
 from core.observe.analysis.stages import MATCHING, plain_name
@@ -46,12 +45,11 @@ class GpuVerdict:
     limit: float
 
 
-def gpu_verdict(evidence: Evidence, profile: Profile) -> GpuVerdict:
+def gpu_verdict(profile: Profile) -> GpuVerdict:
     """Recommend a GPU only if consensus takes under 10 % of the cycle and the `GPU_CANDIDATES` take 10 % or more."""
     share = sum(profile.share(name) for name in GPU_CANDIDATES)
-    recorded = recorded_cycles(evidence.cycles, evidence.settings.model_dump())
     factors = {span: 1 / GPU_SPEEDUP for name in GPU_CANDIDATES for span in SWARM_SPANS.family(name)}
-    limit = predict(recorded, recorded, factors).cycle
+    limit = predict(profile.recorded, profile.recorded, factors).cycle
     quic = profile.quic.share
     candidates = f"{plain_name(MATCHING.span)} and risk are {share:.1%}"
     reasons = []

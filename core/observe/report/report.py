@@ -75,7 +75,7 @@ def make_report(
         profile=profile,
         optimisations=found,
         experiments=measured_contrasts(evidence),
-        gpu=gpu_verdict(evidence, profile),
+        gpu=gpu_verdict(profile),
         compared=_compared(profile, reference),
         flaws=known_flaws(reference),
         earned=earned,
