@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import shlex
+from collections.abc import Callable
 from difflib import get_close_matches
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -143,21 +144,27 @@ def session_and_changes(arguments: argparse.Namespace) -> tuple[Session, list[st
     return running_session(directory), changes
 
 
-def default_session() -> Session | None:
-    """Return the first of `ranked_sessions`, including bots outside the home directory. Raises SessionError."""
-    return next(iter(_candidates(programs=False)), None)
+def default_bot(console: Console, is_wanted: Callable[[Session], bool]) -> Session | None:
+    """Return the default session and print its name, if it is a bot that `is_wanted`. Raises SessionError."""
+    from core.session.store.finding import is_bot
+
+    found = _candidates(programs=False)
+    return _announce_first(found, console) if found and is_bot(found[0]) and is_wanted(found[0]) else None
 
 
 def _candidates(*, programs: bool) -> list[Session]:
+    """Return `ranked_sessions`, including bots outside the home directory. Raises SessionError."""
     from core.session.registry.index import read_entries
     from core.session.store.finding import default_sessions, ranked_sessions
 
-    default_sessions()  # Refuses to choose among joined swarms.
-    return ranked_sessions((Path(entry.directory) for entry in read_entries()), programs=programs)
+    found = ranked_sessions((Path(entry.directory) for entry in read_entries()), programs=programs)
+    if any(each.is_joined for each in found):
+        default_sessions()  # Refuses to choose among joined swarms, but reads every roster again.
+    return found
 
 
 def newest_session(directory: Path | None, console: Console, *, programs: bool = False) -> Session:
-    """Return the session in `directory`, or else the `default_session`, whose name is then printed.
+    """Return the session in `directory`, or else the default session, whose name is then printed.
 
     Sessions of `tradetui profile` count only if `programs` is set. Raises SessionError if there is no session.
     """
@@ -169,6 +176,10 @@ def newest_session(directory: Path | None, console: Console, *, programs: bool =
     found = _candidates(programs=programs)
     if not found:
         raise SessionError(f"there is no session in {sessions_root()}; give the path of a session directory")
+    return _announce_first(found, console)
+
+
+def _announce_first(found: list[Session], console: Console) -> Session:
     text = f"session {found[0].argument}{_passed_over(found[0], found[1:])}"
     remarks(console).print(plain(text), style="dim", markup=False, soft_wrap=True)
     return found[0]

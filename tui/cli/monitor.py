@@ -16,13 +16,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.commands.arguments import add_fresh_flag, add_live_flag, add_trust_flag
-from core.commands.session_argument import (
-    default_session,
-    newest_session,
-    profiled_program,
-    running_session,
-    session_directory,
-)
+from core.commands.session_argument import default_bot, profiled_program, running_session, session_directory
 from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 from core.model.errors import SessionError
 from core.model.phase import RunState
@@ -362,12 +356,8 @@ def _existing_swarm(
 
 def _session_to_attach(directory: Path | None, console: Console) -> Session:
     """Return the named session, or else the bot that runs. A stopped bot starts to trade only if it is named."""
-    from core.session.store.finding import is_bot
-
-    bot = None if directory else default_session()
-    if bot is not None and is_bot(bot) and _goes_on_here(bot):
-        return newest_session(None, console)
-    return running_session(directory)
+    bot = None if directory else default_bot(console, _goes_on_here)
+    return bot or running_session(directory)
 
 
 def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
