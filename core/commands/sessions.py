@@ -4,65 +4,31 @@ from __future__ import annotations
 
 import argparse
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Column, Table
 
-from core.commands.arguments import Commands, add_command
+from core.commands.other_swarms import swarm_sentence
 from core.commands.session_argument import named_session, session_directory
 from core.model.errors import NewerFormatError, SessionError
 from core.model.market.symbols import plain_symbol
 from core.model.text.plain_text import age, plain
 from core.session.home import sessions_root
 from core.session.process.consoles import print_error, remarks
-from core.session.process.output_file import add_json_flag, write_json
+from core.session.process.output_file import write_json
+from core.session.registry.swarms import active_swarms
+from core.session.retention import StoredSession, remove_session, stored_sessions
 from core.session.settings import ConfigError
+from core.session.store import Session
+from core.session.store.takeover import read_handed_over
 from core.session.strategy_source import strategy_sources
 from net.bounded import shorten
-
-if TYPE_CHECKING:
-    from core.session.retention import StoredSession
 
 _DAY_S = 86_400
 _COMMAND_CHARACTERS_MAX = 60
 
 
-def add_sessions_command(commands: Commands) -> None:
-    sessions = add_command(
-        commands,
-        "sessions",
-        "list stored sessions with age, size and state; remove sessions",
-        example="tradetui sessions --json sessions.json",
-    )
-    add_json_flag(sessions)
-    sessions.set_defaults(run=_list)
-    remove = add_command(
-        sessions.add_subparsers(dest="action", metavar="ACTION"),
-        "remove",
-        "delete stopped sessions with their logs, journals and recordings",
-        example="tradetui sessions remove --older-than-days 30",
-    )
-    remove.add_argument(
-        "names", nargs="*", metavar="SESSION", help="names of the sessions to delete, as `tradetui sessions` lists them"
-    )
-    remove.add_argument(
-        "--older-than-days",
-        type=float,
-        metavar="N",
-        help="instead of naming sessions, delete every session that has been stopped for more than this many days",
-    )
-    remove.add_argument(
-        "--force",
-        action="store_true",
-        help="also delete sessions that traded at an outside venue; not needed for a named one that has been continued",
-    )
-    remove.set_defaults(run=_remove)
-
-
-def _list(arguments: argparse.Namespace, console: Console) -> int:
-    from core.session.retention import stored_sessions
-
+def run_list(arguments: argparse.Namespace, console: Console) -> int:
     numbers = (Column(name, justify="right") for name in ("age", "size, MB"))
     table = Table(Column("session", overflow="fold"), *numbers, "state", "venue", box=None)
     stored, rows = stored_sessions(), []
@@ -97,9 +63,6 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 
 def _list_elsewhere(console: Console) -> list[dict[str, object]]:
     """Print the active swarms that have no folder in the home directory, and return their JSON rows."""
-    from core.commands.other_swarms import swarm_sentence
-    from core.session.registry.swarms import active_swarms
-
     rows: list[dict[str, object]] = []
     for swarm in active_swarms():
         if swarm.is_in_home and swarm.has_folder:
@@ -113,7 +76,6 @@ def _list_elsewhere(console: Console) -> list[dict[str, object]]:
 def _program(stored: StoredSession) -> str:
     """Return the command line of a profiled program; empty for a swarm."""
     from core.observe.program.session import ProgramFile
-    from core.session.store import Session
 
     try:
         return ProgramFile.read(Session(stored.directory)).command
@@ -123,9 +85,6 @@ def _program(stored: StoredSession) -> str:
 
 def _bot(stored: StoredSession, console: Console) -> tuple[str, str]:
     """Return the strategies and the live market of a session, and its successor's name. Each is empty if unknown."""
-    from core.session.store import Session
-    from core.session.store.takeover import read_handed_over
-
     if not stored.has_live_prices:
         return "", ""
     session = Session(stored.directory)
@@ -145,9 +104,6 @@ def _bot(stored: StoredSession, console: Console) -> tuple[str, str]:
 
 def _is_continued(stored: StoredSession) -> bool:
     """Return whether successors hold the books and the ledger of all the session's symbols. Raises SessionError."""
-    from core.session.store import Session
-    from core.session.store.takeover import read_handed_over
-
     session = Session(stored.directory)
     handed = read_handed_over(session)
     if handed.positions is None or session.is_joined or (instruments := session.instruments()) is None:
@@ -161,10 +117,8 @@ def _age(age_s: float) -> str:
     return age(age_s) if age_s < 2 * _DAY_S else f"{age_s // _DAY_S:.0f} days"
 
 
-def _remove(arguments: argparse.Namespace, console: Console) -> int:
+def run_remove(arguments: argparse.Namespace, console: Console) -> int:
     from core.observe.ledger.chain import secure_ledgers
-    from core.session.retention import remove_session
-    from core.session.store import Session
 
     code = 0
     for stored in _chosen(arguments.names, arguments.older_than_days):
@@ -196,8 +150,6 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
 
 def _chosen(names: list[str], older_than_days: float | None) -> list[StoredSession]:
     """Return the sessions to remove. All names are resolved first, so that nothing is removed if one is mistyped."""
-    from core.session.retention import stored_sessions
-
     if bool(names) == (older_than_days is not None):
         raise ConfigError("give either the names of sessions or --older-than-days N; `tradetui sessions` lists them")
     stored = {each.directory: each for each in stored_sessions()}

@@ -48,7 +48,7 @@ _ADDERS: Final = {
     "service": "core.commands.hosts.arguments.add_service_command",
     "permit": "core.commands.hosts.arguments.add_permit_command",
     "keys": "core.commands.keys.add_keys_command",
-    "sessions": "core.commands.sessions.add_sessions_command",
+    "sessions": "core.commands.swarm.arguments.add_sessions_command",
     "exchange": "core.commands.exchange.add_exchange_command",
     "flatten": "core.commands.swarm.arguments.add_flatten_command",
     "kill": "core.commands.swarm.arguments.add_kill_command",

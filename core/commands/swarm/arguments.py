@@ -1,4 +1,4 @@
-"""The arguments of the commands that run a swarm, observe it, or change it while it trades."""
+"""The arguments of the commands that run a swarm, observe it, change it while it trades, or list its sessions."""
 
 from __future__ import annotations
 
@@ -228,3 +228,35 @@ def add_otlp_command(commands: Commands) -> None:
     )
     add_number(otlp, "--seconds S", 0.0, "stop exporting after this many seconds; 0: never", low=0)
     otlp.set_defaults(run=handler("core.commands.swarm.otlp:run_otlp"))
+
+
+def add_sessions_command(commands: Commands) -> None:
+    sessions = add_command(
+        commands,
+        "sessions",
+        "list stored sessions with age, size and state; remove sessions",
+        example="tradetui sessions --json sessions.json",
+    )
+    add_json_flag(sessions)
+    sessions.set_defaults(run=handler("core.commands.sessions:run_list"))
+    remove = add_command(
+        sessions.add_subparsers(dest="action", metavar="ACTION"),
+        "remove",
+        "delete stopped sessions with their logs, journals and recordings",
+        example="tradetui sessions remove --older-than-days 30",
+    )
+    remove.add_argument(
+        "names", nargs="*", metavar="SESSION", help="names of the sessions to delete, as `tradetui sessions` lists them"
+    )
+    remove.add_argument(
+        "--older-than-days",
+        type=float,
+        metavar="N",
+        help="instead of naming sessions, delete every session that has been stopped for more than this many days",
+    )
+    remove.add_argument(
+        "--force",
+        action="store_true",
+        help="also delete sessions that traded at an outside venue; not needed for a named one that has been continued",
+    )
+    remove.set_defaults(run=handler("core.commands.sessions:run_remove"))
