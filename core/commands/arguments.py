@@ -80,11 +80,6 @@ class InRange(argparse.Action):
         setattr(namespace, self.dest, values)
 
 
-def add_rounds_flag(parser: argparse.ArgumentParser, default: int) -> None:
-    text = "number of times to repeat the benchmark, alternating between its variants; medians are shown"
-    add_number(parser, "--rounds", default, text, low=ROUNDS_MIN)
-
-
 def add_new_session_flag(parser: argparse.ArgumentParser, whose: str = "the new session's") -> None:
     parser.add_argument("--session", type=Path, metavar="DIR", help=f"store {whose} files in this directory")
 

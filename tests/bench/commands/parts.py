@@ -10,7 +10,7 @@ from typing import Final
 
 from rich.console import Console
 
-from core.commands.arguments import ROUNDS_MIN, Commands, add_command, add_number, add_rounds_flag
+from core.commands.arguments import ROUNDS_MIN, Commands, add_command, add_number
 from core.commands.exit_codes import report_failure
 from core.lab.bench_commands.benchmark import Benchmark, measured_by
 from core.session.process.consoles import print_error
@@ -86,7 +86,7 @@ def add_gpu_bench(subjects: Commands) -> None:
         default=list(GPU_CASES),
         help=f"what to run (default: `{' '.join(GPU_CASES)}`)",
     )
-    add_rounds_flag(gpu, 9)
+    _add_rounds_flag(gpu, 9)
     measured_by(gpu, "tests.bench.gpu:bench_gpu")
 
 
@@ -98,7 +98,7 @@ def add_storage_benches(subjects: Commands) -> None:
         "four processes",
         example="python -m tests.bench log --json log.json",
     )
-    add_rounds_flag(log, 15)
+    _add_rounds_flag(log, 15)
     measured_by(log, "tests.bench.log:bench_log")
     history = add_command(
         subjects,
@@ -123,7 +123,7 @@ def add_transport_benches(subjects: Commands) -> None:
         "measure encoding and decoding time by message kind and batch size, compared with MessagePack maps",
         example="python -m tests.bench wire --json wire.json",
     )
-    add_rounds_flag(wire, 15)
+    _add_rounds_flag(wire, 15)
     measured_by(wire, "tests.bench.wire:bench_wire")
     quic = add_command(
         subjects,
@@ -142,7 +142,7 @@ def add_transport_benches(subjects: Commands) -> None:
         "after the selected benchmark cases, run a soak test at full message rate for this many seconds",
         low=0,
     )
-    add_rounds_flag(quic, 11)
+    _add_rounds_flag(quic, 11)
     measured_by(quic, "tests.bench.quic.measure:bench_quic")
 
 
@@ -156,7 +156,7 @@ def add_order_benchmark(subjects: Commands) -> None:
     add_number(
         orders, "--latency-ms", [0.0, 1.0, 3.0, 10.0], "venue latencies to measure, in milliseconds", low=0, high=10_000
     )
-    add_rounds_flag(orders, 12)
+    _add_rounds_flag(orders, 12)
     measured_by(orders, "tests.bench.orders.measure:bench_orders")
 
 
@@ -178,3 +178,8 @@ def add_probe_bench(subjects: Commands) -> None:
     add_number(probe, "--rounds N", 20, "number of runs of each variant", low=ROUNDS_MIN)
     add_number(probe, "--seconds S", 0.5, "approximate length of a run, in seconds", above=0, high=10)
     measured_by(probe, "tests.bench.probe.cost:bench_probe")
+
+
+def _add_rounds_flag(parser: argparse.ArgumentParser, default: int) -> None:
+    text = "number of times to repeat the benchmark, alternating between its variants; medians are shown"
+    add_number(parser, "--rounds", default, text, low=ROUNDS_MIN)
