@@ -65,7 +65,8 @@ def material_changes(outcome: BacktestOutcome) -> Iterator[str]:
         what = "left unfilled" if each.word == UNFILLED else each.word
         subject = "1 order was" if each.count == 1 else f"{each.count:,} orders were"
         if each.kind == CUT:
-            subject, what = "orders were", "reduced once" if each.count == 1 else f"reduced {each.count:,} times"
+            subject = "orders were"
+            what = "reduced once" if each.count == 1 else f"reduced {each.count:,} times"
         yield f"{subject} {what}: {each.meaning or each.reason}" + (f"; see {each.setting}" if each.setting else "")
 
 
