@@ -94,13 +94,26 @@ class Oracle:
             yield "lacks a Byzantine certificate"
         only_reduces = order.lots <= -order.side * positions[order.instrument]
         if isinstance(decision.batch, GatewayBatch):
-            if not only_reduces:
-                yield "is an exit that does not reduce its position"
-            return
-        if not any(self._permit(opinions, decision) for opinions in self._opinions_shown(order, decision)):
+            if not only_reduces and not self._repeats_an_entry(order, decision, positions):
+                yield "neither reduces its position nor repeats a decided entry"
+        elif not any(self._permit(opinions, decision) for opinions in self._opinions_shown(order, decision)):
             yield LACKS_OPINIONS
         if not only_reduces and not self._is_within_limits(order, decision.batch, positions):
             yield "is beyond the limits"
+
+    def _repeats_an_entry(self, order: Order, repetition: Decision, positions: Counter[int]) -> bool:
+        """Return whether the order stays within the target of the latest cycle that traded its instrument."""
+        rows = [
+            each.batch.proposals[each.row]
+            for each in self.decisions.values()
+            if not isinstance(each.batch, GatewayBatch)
+            and each.committed.entry.index < repetition.committed.entry.index
+            and each.batch.proposals["instrument"][each.row] == order.instrument
+            and self._is_certified(each.committed)
+        ]
+        if not rows or rows[-1]["side"] != order.side:
+            return False
+        return order.side * positions[order.instrument] + order.lots <= order.side * rows[-1]["target"]
 
     def _is_signed(self, node: int, message: bytes, signature: bytes) -> bool:
         try:
