@@ -47,6 +47,13 @@ FALLS, DIPS, STAYS, RISES = range(4)
 """The instruments. The first three are bought at once, and the strategy wants the last one after the restart."""
 
 
+def is_led(rig: Rig) -> bool:
+    """Return whether all nodes have prices again, and follow a node that leads. The stored view may yet be replaced."""
+    if sum("receiving prices" in event for event in rig.swarm.events()) < 2 * len(rig.nodes):
+        return False
+    return rig.leader is not None and rig.nodes[rig.leader]._agreement.leads()
+
+
 @contextlib.asynccontextmanager
 async def restarting(
     folder: Path, patch: pytest.MonkeyPatch, toggles: str, *, step: str = "1h", code: str = STRATEGY
@@ -71,9 +78,7 @@ async def restarting(
         for name in sorted(slow):
             rig.swarm.kill(name)
         await rig.swarm.told(STILL_STARTING)
-        if step == "1h":  # The leader of the stored view may still be replaced. Short bars would close meanwhile.
-            await asyncio.sleep(1.5)
-        await until(lambda: rig.leader is not None, what="a leader")
+        await until(lambda: is_led(rig), what="a leader that all nodes follow")
         await until(lambda: rig.nodes[rig.leader]._state.cycles_done >= cycles, what="the recovery of the last cycle")
         yield rig, slow
 
