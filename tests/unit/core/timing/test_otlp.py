@@ -11,6 +11,7 @@ from dataclasses import replace
 from email.message import Message
 from http.client import BadStatusLine
 from itertools import pairwise
+from types import SimpleNamespace
 from urllib.error import HTTPError
 
 import pytest
@@ -323,7 +324,10 @@ def test_durations_are_of_cycles_since_the_start_and_do_not_wait_for_traces(tmp_
     before_ns = time.time_ns()
     console = Console(record=True, file=io.StringIO(), width=120)
     session = session_that_runs(tmp_path, monkeypatch)
-    assert asyncio.run(export(session, "http://collector", 0.2, console)) == 0
+    # The export's time runs out after its third request of metrics, however slow the machine is.
+    clock = SimpleNamespace(monotonic=lambda: len(points), time_ns=time.time_ns)
+    monkeypatch.setattr(core.observe.client.otlp_export, "time", clock)
+    assert asyncio.run(export(session, "http://collector", 3, console)) == 0
     assert "last failure: http://collector/v1/traces: no traces here" in console.export_text()
     assert len(points) > 1
     assert [point.count for point in points] == list(range(4, len(points) + 4)), "all since the start, each time"
