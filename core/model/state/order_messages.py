@@ -199,7 +199,7 @@ class Audit(OrderBody):
 
 
 class AuditResult(OrderBody):
-    """What the gateway knows of the leader's work. It is sent only on request, so older nodes never receive it."""
+    """What the gateway knows of the leader's work. It is sent only on request."""
 
     kind = OrderKind.AUDIT
     is_ready: bool
