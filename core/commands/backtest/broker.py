@@ -34,7 +34,7 @@ class Broker:
         self._order_lots = spec.order_lots
         self._quantum = spec.quantum
         self._settings = settings
-        self._account = Account(1, start.instruments, start.cash)
+        self._account = Account(1, start.positions.size, start.cash)
         self._account.base = start.positions.tolist()
         self._orders = self._trades = 0
 
