@@ -118,7 +118,8 @@ class BinanceClient:
         wire = await self._open()
         if not wire.is_open:
             raise ConnectorError("venue closed the link during the handshake")
-        self.wire, self._is_connected = wire, True
+        self.wire = wire
+        self._is_connected = True
         self._renew_in(self._settings.connection_lifetime_s)
 
     async def _open(self) -> BinanceWire:

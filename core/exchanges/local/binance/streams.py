@@ -393,10 +393,13 @@ class MarketStreams:
         followers = self._followed.get(stream)
         if not followers:
             return
-        data, wrapped_name, wrapped = msgspec.json.encode(told), "", b""
+        data = msgspec.json.encode(told)
+        wrapped_name = ""
+        wrapped = b""
         for subscriber, name in followers.items():
             if name != wrapped_name:
-                wrapped_name, wrapped = name, b'{"stream":%b,"data":%b}' % (msgspec.json.encode(name), data)
+                wrapped_name = name
+                wrapped = b'{"stream":%b,"data":%b}' % (msgspec.json.encode(name), data)
             subscriber.send(wrapped if self._listeners[subscriber].combined else data)
 
 

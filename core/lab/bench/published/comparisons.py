@@ -110,7 +110,9 @@ async def library_rows(patterns: int) -> Rows:
     Raises DisagreementError if the two kernels find different nearest distances.
     """
     settings = load_settings()
-    length, band, k = settings.window_steps, settings.band_steps, NEIGHBOURS
+    length = settings.window_steps
+    band = settings.band_steps
+    k = NEIGHBOURS
     with scratch() as folder:
         path = folder / "resampled.npz"
         write_library(path, patterns + WINDOWS, length, SEED)
