@@ -14,6 +14,8 @@ from typing import Any
 
 LATE_S = 0.05
 """What a turn of the loop takes beyond this, or comes later than it was to, is no time for its timers."""
+OVERRUN_SHARE = 0.01
+"""The clock still advances by this share of a turn's time beyond `LATE_S`, so that timers keep their order."""
 TURNS_MAX = 10_000
 
 
@@ -26,9 +28,13 @@ class _Selector(selectors.DefaultSelector):
         self._left_s = time.monotonic()
         self._was_late = False
 
+    def lost_in_turn_s(self, now_s: float) -> float:
+        """Return the time that the current turn has lost so far, which `lost_s` does not include yet."""
+        return (1 - OVERRUN_SHARE) * max(0.0, now_s - self._left_s - LATE_S)
+
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         began_s = time.monotonic()
-        self.lost_s += max(0.0, began_s - self._left_s - LATE_S)
+        self.lost_s += self.lost_in_turn_s(began_s)
         found = super().select(timeout)
         self._left_s = time.monotonic()
         slept_s = self._left_s - began_s
@@ -47,7 +53,9 @@ class SteadyLoop(asyncio.SelectorEventLoop):
         super().__init__(self._clock)
 
     def time(self) -> float:
-        return time.monotonic() - self._clock.lost_s
+        """Return the loop's time. A stall is left out at once, or the clock would go back when the turn ends."""
+        now_s = time.monotonic()
+        return now_s - self._clock.lost_s - self._clock.lost_in_turn_s(now_s)
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         running = super().run_in_executor(executor, func, *args)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -24,6 +25,23 @@ def test_an_answer_that_waits_in_a_socket_is_read_before_the_time_is_over() -> N
                 theirs.send(b"x")
                 time.sleep(8 * LATE_S)  # noqa: ASYNC251 (the process does not run)
                 assert await heard == b"x"
+
+    asyncio.run(work())
+
+
+def test_timers_that_are_set_after_a_stall_keep_their_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    stalls_s = []
+    clock = SimpleNamespace(monotonic=lambda: time.monotonic() + sum(stalls_s))
+    monkeypatch.setattr("tests.support.event_loop.time", clock)
+
+    async def work() -> None:
+        fired = []
+        stalls_s.append(2.0)
+        for number in range(10):
+            asyncio.get_running_loop().call_later(0.001, fired.append, number)
+        await asyncio.sleep(0)
+        await asyncio.sleep(0.001)
+        assert fired == list(range(10))
 
     asyncio.run(work())
 
