@@ -13,6 +13,8 @@ from core.model.proposals import Reason, Side
 from core.model.records import OrderState
 from tests.support.gateway.stop_desk import StopDesk, run
 
+pytestmark = pytest.mark.virtual
+
 FAR = StopTerms(price_floor=0.95)
 
 
