@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 from textual import events
 
+from tests.support.simulation.virtual_network import run_virtually
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.app import FRAME_S, MonitorApp
@@ -18,7 +19,7 @@ from tui.widgets.panel import Panel
 
 
 class Frames:
-    """Runs a pacer on the loop's clock, on which each frame takes `cost_s`."""
+    """Runs a pacer on the virtual loop's clock, on which each frame takes `cost_s`."""
 
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
@@ -30,11 +31,11 @@ class Frames:
 
     def _draw(self, was_requested: bool) -> None:
         self.requested.append(was_requested)
-        self.loop._clock.lost_s -= self.cost_s
+        self.loop._jumping.now_s += self.cost_s
 
     async def run(self, seconds: float) -> list[bool]:
         self.requested.clear()
-        await self.loop.pass_time(seconds, 0.0)
+        await asyncio.sleep(seconds)
         return self.requested
 
 
@@ -46,7 +47,7 @@ def test_many_requests_are_served_by_one_frame():
         assert await frames.run(0.1) == [True]
         assert await frames.run(0.25) == [False]
 
-    asyncio.run(session())
+    run_virtually(session())
 
 
 def test_frames_are_skipped_while_the_terminal_is_behind_and_a_request_is_kept():
@@ -60,7 +61,7 @@ def test_frames_are_skipped_while_the_terminal_is_behind_and_a_request_is_kept()
             assert await frames.run(0.1) == [True]
         assert not frames.pacer.is_starved
 
-    asyncio.run(session())
+    run_virtually(session())
 
 
 def test_slow_frames_are_drawn_less_often_but_a_request_does_not_wait_for_the_pause():
@@ -75,7 +76,7 @@ def test_slow_frames_are_drawn_less_often_but_a_request_does_not_wait_for_the_pa
         await frames.run(20.0)
         assert not frames.pacer.is_starved
 
-    asyncio.run(session())
+    run_virtually(session())
 
 
 def test_expensive_frames_that_get_their_cpu_time_are_not_starved(monkeypatch):
@@ -86,7 +87,7 @@ def test_expensive_frames_that_get_their_cpu_time_are_not_starved(monkeypatch):
         await frames.run(5.0)
         assert not frames.pacer.is_starved
 
-    asyncio.run(session())
+    run_virtually(session())
 
 
 def test_only_old_repeats_of_a_held_arrow_are_dropped():

@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.paths import REPOSITORY
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import TIMEOUT_S
 
 DEMO = [sys.executable, "-m", "tests.support.tui.demo", "20"]
 HERE = {"PYTHONPATH": str(REPOSITORY)}
@@ -104,11 +105,11 @@ def test_the_harness_reports_a_program_that_ends_by_itself():
     with Terminal([sys.executable, "-c", "print('hello'); raise SystemExit(3)"], 40, 5) as terminal:
         began = time.monotonic()
         assert terminal.pump(60, showing("never shown")) is None
-        assert terminal.wait(20) == 3
+        assert terminal.wait(TIMEOUT_S) == 3
         assert "hello" in terminal.text()
         assert time.monotonic() - began < 60
     with Terminal(["/no/such/program"], 40, 5) as terminal:
-        assert terminal.wait(20) == 127
+        assert terminal.wait(TIMEOUT_S) == 127
 
 
 LEAVING = """

@@ -11,6 +11,7 @@ from textual.drivers.linux_driver import LinuxDriver
 from textual.geometry import Region
 from textual.widgets import OptionList
 
+from tests.support.waiting import TIMEOUT_S
 from tui import textual_mends
 
 
@@ -33,7 +34,7 @@ def test_a_terminal_that_is_gone_does_not_keep_the_monitor_from_ending():
     writer = linux_driver.WriterThread(Gone())
     writer.start()
     for _ in range(3 * MAX_QUEUED_WRITES):
-        writer._queue.put("a line", timeout=20)  # `write` would wait for ever.
+        writer._queue.put("a line", timeout=TIMEOUT_S)  # `write` would wait for ever.
     writer.stop()
     assert not writer.is_alive()
 

@@ -600,7 +600,7 @@ def test_a_name_with_addresses_of_both_families_is_dialled_in_the_sockets_own(mo
         a, b = (Member(each, roster_of(identities), TransportSettings()) for each in identities)
         async with started(a, b):
             a.endpoint.dial(1, ("n1.example", b.address[1]))
-            await until(lambda: a.endpoint.connected(1), what="the link", timeout_s=5.0)
+            await until(lambda: a.endpoint.connected(1), what="the link")
             listed = Roster([RosterEntry(1, "node-1", "node", identities[1].public_key, ("n1.example", 7))])
             assert await member_addresses(listed) == [("127.0.0.1", 7)]
 

@@ -12,6 +12,7 @@ import pytest
 
 from net import bounded
 from net.bounded import DIGITS_MAX, KIB, NESTING_MAX, LimitError
+from tests.support.waiting import TIMEOUT_S
 
 
 def test_a_file_is_read_up_to_the_limit(tmp_path: Path) -> None:
@@ -28,7 +29,8 @@ def test_an_endless_device_is_refused() -> None:
         bounded.read_bytes(Path("/dev/zero"), 1000)
 
 
-def test_a_pipe_is_read_to_its_end(tmp_path: Path) -> None:
+def test_a_pipe_is_read_to_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bounded, "PIPE_WAIT_S", TIMEOUT_S)
     os.mkfifo(pipe := tmp_path / "pipe")
     writer = threading.Thread(target=pipe.write_text, args=("a" * 200_000, "utf-8-sig"))
     writer.start()

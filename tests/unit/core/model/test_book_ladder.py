@@ -83,7 +83,8 @@ def test_one_question_at_a_time_of_each_monitor_and_bad_ones_are_told_why() -> N
         ladders.answer(301, question(3, instrument="NONE"))
         ladders.answer(302, question(4, levels=0))
         venue.gate.set()
-        await asyncio.sleep(0.01)
+        await until(lambda: len(wire.sent) >= 3)
+        await asyncio.sleep(0.01)  # The second request must get no response.
         answers = {number: (peer, reply) for peer, number, reply in wire.sent}
         assert answers.keys() == {1, 3, 4}
         assert BookLadder.from_dict(answers[1][1]).bids[0].price == 99.99

@@ -18,6 +18,7 @@ from core.node.prices import STEPS_AHEAD_MAX, RecordedPrices
 from net.messages import Application, Channel
 from tests.support.node_context import node_context
 from tests.support.state.machine import make_state
+from tests.support.waiting import TIMEOUT_S
 
 OWN_BARS = object()
 
@@ -57,7 +58,8 @@ class Follower:
 
 
 @pytest.mark.parametrize("has_strategy", [False, True])
-def test_a_request_waits_for_the_entry_that_it_names(has_strategy: bool) -> None:
+def test_a_request_waits_for_the_entry_that_it_names(has_strategy: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.node.judge.ASK_AGAIN_S", TIMEOUT_S)
     node = Follower(has_strategy=has_strategy)
 
     async def work() -> None:

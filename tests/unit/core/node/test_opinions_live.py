@@ -14,6 +14,7 @@ from core.model.state.entries import SignedOpinions, opinion_bytes
 from core.node.opinions import Opinions, OtherBarsError, bars_in
 from net.messages import Application
 from tests.support.node_context import opinions_of
+from tests.support.simulation.virtual_network import run_virtually
 
 KEYS = [SigningKey(bytes([node + 1]) * 32) for node in range(4)]
 
@@ -66,7 +67,7 @@ class Room:
             async with asyncio.timeout(0.1):
                 return await self.nodes[0].ask(5, rows, self.own[0])
 
-        return asyncio.run(sitting())
+        return run_virtually(sitting())
 
 
 def test_peers_sign_over_the_bars_that_they_were_shown() -> None:

@@ -6,10 +6,12 @@ import asyncio
 
 from core.node import routines
 from core.node.routines import FIRST_LINKS_CHECK_S, wait_for_first_links
+from tests.support.simulation.virtual_network import run_virtually
+from tests.support.waiting import TIMEOUT_S
 
 
 def test_the_wait_ends_with_a_quorum(monkeypatch):
-    monkeypatch.setattr(routines, "FIRST_LINKS_WAIT_S", 600.0)
+    monkeypatch.setattr(routines, "FIRST_LINKS_WAIT_S", 10 * TIMEOUT_S)
 
     async def work():
         connected = {3}
@@ -17,6 +19,6 @@ def test_the_wait_ends_with_a_quorum(monkeypatch):
         await asyncio.sleep(3 * FIRST_LINKS_CHECK_S)
         assert not waiting.done()
         connected.add(2)
-        await asyncio.wait_for(waiting, 60.0)
+        await asyncio.wait_for(waiting, TIMEOUT_S)
 
-    asyncio.run(work())
+    run_virtually(work())

@@ -22,6 +22,7 @@ from core.session.settings import ConfigError, load_settings, read_settings
 from core.session.settings.editing import write_changes
 from core.session.store import Session, SessionError, create_session, running_sessions
 from tests.released.ports import free_port
+from tests.support.waiting import TIMEOUT_S
 
 TEXT = 'data = "données.csv"\nnodes = 5\n'
 
@@ -87,14 +88,14 @@ def test_no_swarm_goes_on_whose_start_the_full_disk_ended(tmp_path: Path, monkey
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def popen(command: list[str], **_: object) -> subprocess.Popen[bytes]:
-        started.append(process := subprocess.Popen(["sleep", "60"]))
+        started.append(process := subprocess.Popen(["sleep", "600"]))
         return process
 
     monkeypatch.setattr(Session, "write_swarm", full)
     monkeypatch.setattr("core.commands.launch.start.subprocess", SimpleNamespace(Popen=popen, PIPE=-1, DEVNULL=-3))
     with pytest.raises(OSError, match="No space left"):
         start_swarm(load_settings(), owned=False, session=session)
-    assert started[0].wait(10) == -signal.SIGTERM
+    assert started[0].wait(TIMEOUT_S) == -signal.SIGTERM
 
 
 @pytest.mark.slow

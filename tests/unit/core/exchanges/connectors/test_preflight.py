@@ -24,6 +24,7 @@ from core.session.genesis import starting_portfolio
 from core.session.settings import ConfigError, load_settings
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
+from tests.support.waiting import TIMEOUT_S
 
 
 @contextmanager
@@ -38,12 +39,12 @@ def served(exchange: ScriptedExchange) -> Iterator[None]:
 
     thread = threading.Thread(target=lambda: loop.run_until_complete(serve()))
     thread.start()
-    assert ready.wait(10)
+    assert ready.wait(TIMEOUT_S)
     try:
         yield
     finally:
         loop.call_soon_threadsafe(done.set)
-        thread.join(10)
+        thread.join(TIMEOUT_S)
         loop.close()
 
 

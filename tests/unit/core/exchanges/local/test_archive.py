@@ -25,6 +25,7 @@ from core.exchanges.local.settings import ExchangeSettings, VenueSettings
 from core.model.orders import TimeInForce as T
 from core.model.scale import MarketScale
 from tests.support.venue.contents import all_orders, queue_at, restore
+from tests.support.waiting import TIMEOUT_S
 
 OWNERS = (1, 2)
 SYMBOLS = ("AAA", "BBB")
@@ -372,7 +373,7 @@ def test_a_damaged_archive_ends_the_venue_and_is_made_anew_at_the_next_start(tmp
         with pytest.raises(JournalError, match="will be rebuilt from the journal"):
             all_orders(again.exchange, TRADER)
         with pytest.raises(JournalError, match="will be rebuilt from the journal"):
-            await asyncio.wait_for(again.serve_until(asyncio.Event()), 5)
+            await asyncio.wait_for(again.serve_until(asyncio.Event()), TIMEOUT_S)
         await again.stop()
 
     asyncio.run(work())

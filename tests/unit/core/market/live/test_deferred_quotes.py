@@ -14,6 +14,7 @@ from core.market.live.quiet_period import QUIET
 from core.market.live.source import UnitScale
 from core.orders.gateway.jump_watch import JumpWatch
 from tests.support.market.live_exchange import TRADED, market_now
+from tests.support.simulation.virtual_network import run_virtually
 
 
 class Gateway:
@@ -58,7 +59,7 @@ def test_quotes_wait_in_bounded_number_and_time_and_invalid_ones_not_at_all():
             with pytest.raises((ValueError, ArithmeticError)):
                 gateway.quotes.add(0, ("100", quantity, "101", "1"), 60)
 
-    asyncio.run(work())
+    run_virtually(work())
 
 
 def test_an_order_is_checked_against_the_newest_quote(monkeypatch):

@@ -34,6 +34,7 @@ from net.consensus.epoch import Epoch, SwitchError, SwitchOrder, encode_switch, 
 from net.consensus.membership import Membership
 from net.messages import Certificate, Committed, Entry, EntryKind, Mode, Phase
 from tests.support.leader_loop import leader_loop
+from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.machine import KEYS, change_to, make_state
 
 RAFT = replace(BASELINE, consensus=Consensus.RAFT)
@@ -345,7 +346,7 @@ def test_an_epoch_that_overtakes_the_change_or_the_switch_is_told_as_stale() -> 
         )
         assert node.log.state.toggles == BASELINE
 
-    asyncio.run(work())
+    run_virtually(work())
 
 
 def test_what_waits_when_the_lead_goes_is_for_the_next_leader() -> None:

@@ -28,6 +28,8 @@ class SlowSwarm:
         self.toggles = BASELINE
         self.asked: list[Toggles] = []
         self.leader: int | None = 0
+        self.may_apply = asyncio.Event()
+        self.may_apply.set()
 
     def snapshot(self) -> SwarmSnapshot:
         return replace(empty_snapshot(), toggles=self.toggles, leader=self.leader)
@@ -35,6 +37,7 @@ class SlowSwarm:
     async def set_toggles(self, toggles: Toggles) -> str:
         self.asked.append(toggles)
         await asyncio.sleep(0.02)
+        await self.may_apply.wait()
         self.toggles = toggles
         return "taken"
 
@@ -70,6 +73,7 @@ def test_whoever_cancels_again_and_again_waits_until_the_old_toggles_are_back() 
         while swarm.toggles != OPTIMISED:
             await asyncio.sleep(0)
         swarm.toggles = BASELINE
+        swarm.may_apply.clear()
         running.cancel()
         while len(swarm.asked) < 2:
             await asyncio.sleep(0)
@@ -77,6 +81,7 @@ def test_whoever_cancels_again_and_again_waits_until_the_old_toggles_are_back() 
             running.cancel()
             await asyncio.sleep(0)
         assert not running.done()
+        swarm.may_apply.set()
         await asyncio.gather(running, return_exceptions=True)
         assert running.cancelled()
         assert swarm.toggles == OPTIMISED

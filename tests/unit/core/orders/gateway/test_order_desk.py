@@ -56,7 +56,9 @@ def test_only_the_first_acknowledgement_of_a_live_step_is_timed(
         ((name, answered),) = desk.connector.answers.items()
         for _ in range(2):
             answered(VenueUpdate(name, 7, 0, S.ACCEPTED, 0, (), "", 1) if is_accepted else Refusal(-2010, "no"))
-        await asyncio.sleep(0.01)
+        if is_live and is_accepted:
+            await until(lambda: any(each.kind == OrderKind.PLACED for _, each in desk.wire.sent))
+        await asyncio.sleep(0.01)  # No further acknowledgement may follow.
         placed = [Placed.decode(each.body) for _, each in desk.wire.sent if each.kind == OrderKind.PLACED]
         timed = [(each.ids, each.first.since_close_ms) for each in placed if each.first]
         assert timed == [([], 60_000)] * (is_live and is_accepted)
@@ -86,19 +88,19 @@ def test_a_leader_that_does_not_wait_gets_one_response_with_the_reports_unless_t
     monkeypatch.setattr("core.orders.gateway.order_desk.RESPONSE_WAIT_S", wait_s)
 
     async def work(desk: Desk) -> None:
-        async def sent() -> list[int]:
-            await asyncio.sleep(0.005)
-            kinds = [message.kind for _, message in desk.wire.sent]
+        async def expect(kinds: list[OrderKind]) -> None:
+            await until(lambda: len(desk.wire.sent) >= len(kinds))
+            await asyncio.sleep(0.005)  # Nothing else may follow.
+            assert [message.kind for _, message in desk.wire.sent] == kinds
             desk.wire.sent.clear()
-            return kinds
 
         values = desk.message(PAYLOAD, since=0)
         desk.desk.execute(LEADER, values, STEP)
-        assert await sent() == first
+        await expect(first)
         (name,) = values["ids"]
         desk.connector.answers[name](VenueUpdate(name, 7, 0, S.EXPIRED, 0, (), "", 1))
         desk.gateway.commit()
-        assert await sent() == ([OrderKind.CLOSED] if first else [OrderKind.REPORTS, OrderKind.CLOSED])
+        await expect([OrderKind.CLOSED] if first else [OrderKind.REPORTS, OrderKind.CLOSED])
 
     run(tmp_path, work)
 

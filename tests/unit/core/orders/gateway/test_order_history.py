@@ -28,6 +28,7 @@ from net.messages import Channel, EntryKind
 from tests.support.gateway.guard import PARENT, byzantine, payload_of
 from tests.support.gateway.order_desk import LEADER, STEP, Desk, run
 from tests.support.state.machine import SPEC, batch, proposals
+from tests.support.waiting import until
 
 MONITOR = 300
 PAYLOAD = payload_of((1, Side.HOLD, 0, 900), (0, Side.BUY, 10, 5_000), vetoes={1: Veto.PRICE_BAND})
@@ -37,11 +38,9 @@ async def asked(desk: Desk, journal: Path, order: object) -> dict[str, Any]:
     histories = OrderHistories(desk.wire, SPEC, desk.gateway.ledger, journal)
     desk.wire.sent.clear()
     histories.answer(MONITOR, application(Channel.CONTROL, Control.ORDER, {"order": order}, request_id=9))
-    async with asyncio.timeout(5):
-        while not (told := [message for peer, message in desk.wire.sent if peer == MONITOR]):
-            await asyncio.sleep(0.001)
+    await until(lambda: any(peer == MONITOR for peer, _ in desk.wire.sent))
     await histories.close()
-    (message,) = told
+    (message,) = [message for peer, message in desk.wire.sent if peer == MONITOR]
     assert (message.kind, message.request_id) == (Control.REPLY, 9)
     values: dict[str, Any] = unpack(message.body)
     return values

@@ -12,6 +12,7 @@ from core.timing.causes import loop_watch
 from core.timing.causes.evidence import Reading
 from core.timing.causes.loop_watch import LoopWatch
 from core.timing.probe.agent.waits import Places, Wait
+from tests.support.waiting import block_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs the clocks of other threads")
 
@@ -32,7 +33,7 @@ def is_sampled(watch, log) -> bool:
 
 def test_an_idle_loop_is_sampled_unless_another_thread_has_computed(watch):
     def watchdog(log):
-        assert any(is_sampled(watch, log) for _ in range(2_000))
+        block_until(lambda: is_sampled(watch, log), what="a sample of the idle loop")
         sample = msgspec.convert(watch.readings[-1], Reading)
         assert (sample.thread, sample.wait) == (log.id, Wait.IDLE)
         until_ns = time.thread_time_ns() + 2 * RIVAL_NS

@@ -15,12 +15,12 @@ from core.session.process.process_care import end_process
 from net.consensus.effects import Commit, Effect, Persist, RewriteLog, Send, Sync
 from net.consensus.epoch import SwitchError, SwitchOrder
 from net.consensus.membership import Membership, MembershipError
-from net.consensus.replica.shell import LATE_S, READ_FIRST_S, ReplicaShell
+from net.consensus.replica.shell import LATE_S, ReplicaShell
 from net.consensus.simplex.deciding import SafetyViolation
 from net.consensus.submissions import TooManySubmissions
 from net.messages import Certificate, Committed, ConsensusMessage, Entry, EntryKind, FetchEntries, Mode, Phase
 from net.storage.log import LogError
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT_S, until
 
 GOOD, BAD = FetchEntries(1, 1, 1), FetchEntries(1, 2, 1)
 PROOF = Certificate(Mode.RAFT, 1, bytes(32), Phase.FINALIZE, 1, 1, bytes(32), bytes(32), (), ())
@@ -121,7 +121,8 @@ def test_a_turn_with_a_message_that_breaks_the_core_is_not_carried_out_in_part()
         shell.deliver(1, GOOD)
         shell.deliver(2, BAD)
         shell.deliver(1, GOOD)
-        await asyncio.sleep(0.01)
+        await until(lambda: owner.failures)
+        await asyncio.sleep(0.01)  # The overdue timer must not reach the core.
         assert owner.done == []
         assert [type(error) for error in owner.failures] == [SafetyViolation]
         assert core.asked == 2
@@ -144,7 +145,7 @@ def test_nothing_follows_what_could_not_be_carried_out(broken: str, done: list[s
     async def body(core: FakeCore, owner: Owner, shell: ReplicaShell) -> None:
         owner.broken = broken
         shell.deliver(1, GOOD)
-        await asyncio.sleep(0.01)
+        await until(lambda: owner.failures)
         assert owner.done == done
         assert [str(error) for error in owner.failures] == [f"cannot {broken}"]
         owner.broken = ""
@@ -169,7 +170,7 @@ def test_a_cut_that_finds_no_room_may_wait_and_a_log_from_a_checkpoint_may_not(m
     async def body(core: FakeCore, owner: Owner, shell: ReplicaShell) -> None:
         owner.broken = "rewrite"
         shell.deliver(1, GOOD)
-        await asyncio.sleep(0.01)
+        await until(lambda: owner.done)
         assert owner.done == (["append", "append", "sync", "broadcast"] if may_wait else ["append"])
         assert [str(error) for error in owner.failures] == ([] if may_wait else ["cannot rewrite"])
 
@@ -214,7 +215,7 @@ def test_what_came_while_the_process_could_not_run_is_read_before_the_clock() ->
             shell.start()
             theirs.send(b"x")
             time.sleep(2 * LATE_S)  # noqa: ASYNC251 (the process does not run)
-            await asyncio.sleep(10 * READ_FIRST_S)
+            await until(lambda: len(core.asked_for) >= 2)
             loop.remove_reader(ours)
         assert core.asked_for == ["message", "clock"]
 
@@ -257,7 +258,7 @@ def test_the_process_of_a_node_ends_and_says_why(asks: str, capsys: pytest.Captu
             shell.propose([b"x"])
         core.deadline = 0.0 if asks == "timer" else None
         shell.deliver(1, BAD if asks == "deliver" else GOOD)
-        await asyncio.sleep(10.0)
+        await asyncio.sleep(TIMEOUT_S)
 
     with pytest.raises(SystemExit):
         in_a_loop(body, FakeCore(), Ending())

@@ -298,6 +298,7 @@ def test_a_stranger_s_trade_is_shown_once_and_in_any_lots(tmp_path: Path, monkey
             trader.gateway._link.reconcile_soon()
             await until(lambda asked=asked: exchange.count("account.status") > asked)
             await asyncio.sleep(0.05)
+        await until(lambda: len(trader.differences) >= 2)
 
     trader = trade(tmp_path, exchange, work)
     assert [each.kind for each in trader.differences] == ["foreign trade", "balance"]

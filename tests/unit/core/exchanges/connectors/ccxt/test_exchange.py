@@ -35,6 +35,7 @@ from tests.support.gateway.ccxt_offline import (
     request,
     table,
 )
+from tests.support.waiting import TIMEOUT_S
 
 ORDER = request()
 
@@ -167,7 +168,7 @@ def test_a_long_list_of_markets_is_read_beside_all_else(tmp_path: Path, monkeypa
     ran_meanwhile = threading.Event()
 
     async def load_markets(exchange: Any) -> None:
-        assert ran_meanwhile.wait(30)
+        assert ran_meanwhile.wait(TIMEOUT_S)
         exchange.set_markets([_market(exchange, "BTC-USDT")])
 
     monkeypatch.setattr(ccxt.pro.okx, "load_markets", load_markets)

@@ -26,6 +26,7 @@ from core.model.records import OrderState as S
 from core.model.scale import MarketScale
 from core.model.state.portfolio import Fill, Portfolio
 from core.session.credentials import Credentials
+from tests.support.waiting import until
 
 SCALE = MarketScale.of(["BTCUSDT"], "0.01", "0.001", "USDT")
 MESSAGES = CcxtMessages(SCALE, ["BTC/USDT"])
@@ -258,7 +259,7 @@ def test_whatever_a_request_raises_it_is_answered(error: Exception, monkeypatch:
         answers: list[Answer] = []
         requests = CcxtRequests(1_000, lambda: None)
         requests.start(fails, answers.append, is_order=True)
-        await asyncio.sleep(0.01)
+        await until(lambda: answers)
         requests.fail("the link is gone")
         return answers
 

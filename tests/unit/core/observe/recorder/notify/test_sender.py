@@ -156,7 +156,7 @@ def test_a_command_that_hangs_is_ended_with_what_it_started(tmp_path: Path, monk
     started = tmp_path / "started"
     for timeout_s in (0.1, 1, 10):  # until the machine has run the shell so far
         monkeypatch.setattr(core.observe.recorder.notify.sender, "TIMEOUT_S", timeout_s)
-        failure = asyncio.run(run(f"sh -c 'sleep 60 & echo $! > {started}; wait'", {"text": "x"}))
+        failure = asyncio.run(run(f"sh -c 'sleep 600 & echo $! > {started}; wait'", {"text": "x"}))
         assert f"took longer than {timeout_s} s and was stopped" in failure
         if started.exists() and started.read_text(encoding="utf-8"):
             break
@@ -168,7 +168,7 @@ def test_a_command_that_hangs_is_ended_with_what_it_started(tmp_path: Path, monk
         except (FileNotFoundError, ProcessLookupError):
             return True
 
-    block_until(has_ended, 10, "the end of the child")
+    block_until(has_ended, what="the end of the child")
 
 
 @pytest.mark.parametrize(("command", "said"), [("/nowhere/tell", "cannot be run: No such file"), ("false", "code 1")])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -30,7 +30,9 @@ def safe_lots(doubt_lots: int, account: Balances | Exception, *, held: int = 500
         await asyncio.sleep(0)
         return gate.safe_lots(0, side)
 
-    return asyncio.run(ask_twice())
+    # The gate would read the balances again after a pause.
+    with patch("core.orders.gateway.sending.doubt_gate.time", Mock(monotonic=lambda: 100.0)):
+        return asyncio.run(ask_twice())
 
 
 @pytest.mark.parametrize("side", [1, -1], ids=["long", "short"])
