@@ -324,7 +324,7 @@ def test_an_own_stall_is_not_held_against_the_peers() -> None:
         async with pair() as (a, b):
             for link in a.endpoint._links:
                 link.last_heard_at -= 3.0
-            a.endpoint._sweep_due_at = a.endpoint.clock() - 3.0
+            a.endpoint._sweep_due_at -= 3.0
             a.endpoint._sweep()
             assert a.endpoint.connected(1)
             assert all(link.started_at <= link.first_word_at for link in a.endpoint._links), "no negative duration"

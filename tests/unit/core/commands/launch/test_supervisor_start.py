@@ -6,7 +6,9 @@ import asyncio
 import itertools
 import re
 import subprocess
+import time
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -46,13 +48,17 @@ def test_a_process_that_does_nothing_towards_its_start_is_named(
 ) -> None:
     session, supervisor = starting(tmp_path, monkeypatch, "exec cat", name)
     (idle,) = (child for child in supervisor._children if child.name == name)
-    ticks = itertools.count()
+    readings: list[int] = []
 
     def only_others_work(pid: int) -> float:
+        readings.append(pid)
         if idle.process is not None and pid == idle.process.pid:
             return 1.0
-        return float(next(ticks))
+        return float(len(readings))
 
+    # Time passes only between two readings, so that no stall makes a working process look idle.
+    clock = Mock(wraps=time, monotonic=lambda: 0.02 * len(readings))
+    monkeypatch.setattr("core.commands.launch.supervisor.time", clock)
     monkeypatch.setattr("core.commands.launch.supervisor.processor_s", only_others_work)
     monkeypatch.setattr("core.commands.launch.supervisor.STUCK_S", 0.1)
     if name == "node-1":

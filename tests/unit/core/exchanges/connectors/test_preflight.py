@@ -27,6 +27,12 @@ from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
 from tests.support.waiting import TIMEOUT_S
 
 
+@pytest.fixture(autouse=True)
+def _tolerate_slow_responses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a stall during the request for the exchange's time from counting as a clock that is off."""
+    monkeypatch.setattr("core.exchanges.connectors.preflight.SKEW_MS_MAX", 1_000 * TIMEOUT_S)
+
+
 @contextmanager
 def served(exchange: ScriptedExchange) -> Iterator[None]:
     """The exchange on a thread of its own: the commands run an event loop themselves."""

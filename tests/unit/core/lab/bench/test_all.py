@@ -41,6 +41,7 @@ from core.session.store import SessionError
 from core.strategy.patterns.library import mined_library
 from tests.support.paths import REPOSITORY
 from tests.support.recorded.sitting import load
+from tests.support.simulation.virtual_network import run_virtually
 
 QUIET = Console(quiet=True)
 CONTRACT = {
@@ -154,6 +155,18 @@ def row_names(path: Path) -> list[str]:
 
 @pytest.mark.parametrize(("limit", "kept"), [("SHORT_TASK_LIMIT_S", ["one", "two"]), ("SHORT_LIMIT_S", ["one"])])
 def test_the_short_form_stops_at_its_limits_and_keeps_the_rest(tmp_path, monkeypatch, limit, kept):
+    durations_s = []
+
+    async def timed(task):
+        clock = asyncio.get_running_loop().time
+        began_s = clock()
+        try:
+            return await task
+        finally:
+            durations_s.append(clock() - began_s)
+
+    monkeypatch.setattr(all_module, "uvloop", Mock(run=lambda task: run_virtually(timed(task))))
+    monkeypatch.setattr(all_module, "time", Mock(monotonic=lambda: sum(durations_s)))
     monkeypatch.setattr(all_module, limit, 2.0)
     failed = bench_all(True, tmp_path / "all.json", "", QUIET, works([], set(), ("one", "hangs", "two")))
     assert failed[0] == "hangs: stopped at the time limit of --short"

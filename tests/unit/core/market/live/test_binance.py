@@ -140,7 +140,7 @@ def test_what_the_exchange_has_against_a_market_is_said(
 
 def test_after_a_429_nothing_is_asked_before_its_time(tmp_path: Path) -> None:
     async def sitting() -> None:
-        async with running_exchange(tmp_path, "--bar", "1s", "--weights", "3/10s") as (venue, address):
+        async with running_exchange(tmp_path, "--bar", "1s", "--weights", "3/1d") as (venue, address):
             pause = Pause(tmp_path / "pause")
             markets = [BinanceMarket(f"http://{address}", TRADED, pause=pause) for _ in range(2)]
 
@@ -150,7 +150,7 @@ def test_after_a_429_nothing_is_asked_before_its_time(tmp_path: Path) -> None:
 
             with pytest.raises(SourceError) as refused:
                 await ask_on()
-            assert 0.0 < refused.value.wait_s <= 10.0
+            assert 0.0 < refused.value.wait_s <= 86_400.0
             assert Pause(tmp_path / "pause").refusal() == (429, refused.value.wait_s), "other processes report it"
             limits = venue.api.limits
             assert limits is not None

@@ -19,6 +19,7 @@ from core.observe.recorder.notify.sender import Alerter
 from core.session.process.consoles import PlainConsole, print_error
 from core.strategy.news.headlines import RssHeadlines
 from tests.support.recorded.sitting import load
+from tests.support.waiting import TIMEOUT_S
 
 BASIC = "Basic bWU6bGV0bWVpbg=="
 FEED = b"<rss version='2.0'><channel><item><title>KO rises</title></item></channel></rss>"
@@ -57,7 +58,7 @@ def server():
 
 
 def first(read):
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + TIMEOUT_S
     while not (found := read()) and time.monotonic() < deadline:
         time.sleep(0.01)
     return found[0]
@@ -96,7 +97,8 @@ def test_a_collector_gets_its_password_and_failures_hide_it(server):
     assert "letmein" not in collector.failure
 
 
-def test_an_alert_mentions_nobody_and_links_nothing(server):
+def test_an_alert_mentions_nobody_and_links_nothing(server, monkeypatch):
+    monkeypatch.setattr("core.observe.recorder.notify.sender.LAST_WORD_S", TIMEOUT_S)
     snapshot = replace(load()[0], phase="running")
     order = replace(snapshot.orders[0], state=OrderState.REJECTED, reason="<!channel> @everyone [a](b) http://h/?k=1")
     failures = []

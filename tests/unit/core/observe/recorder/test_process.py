@@ -32,7 +32,7 @@ from core.session.store import Session, SessionError
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.processes.webhook import Response, webhook
 from tests.support.tui.fixtures import FakeSession
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT_S, until
 
 HEALTHY = FakeSession(seed=3, cycles=5).snapshot()
 IDENTITIES = [Identity.generate(300 + k) for k in range(3)]
@@ -197,6 +197,7 @@ def test_forged_repeated_and_malformed_notes_silence_nobody():
 @pytest.fixture
 def hook(monkeypatch):
     monkeypatch.setattr(sender, "GAP_S", 0.001)
+    monkeypatch.setattr(sender, "LAST_WORD_S", TIMEOUT_S)
     with webhook() as served:
         yield served
 

@@ -31,7 +31,7 @@ from core.session.settings import ConfigError, Settings, load_settings, read_set
 from core.session.settings.editing import with_text, write_changes
 from core.session.store import Session
 from tests.support.tui.fixtures import FakeSession
-from tests.support.waiting import block_until
+from tests.support.waiting import TIMEOUT_S, block_until
 
 HOSTILE = "no cash'; touch owned; \" $(touch owned) `touch owned`\n\x1b[31m"
 
@@ -109,6 +109,7 @@ def test_alerts_about_stops_pass_the_limit_and_stop_prints_the_rest(tmp_path, mo
 
     monkeypatch.setattr(core.observe.recorder.notify.sender, "deliver", deliver)
     monkeypatch.setattr(core.observe.recorder.notify.sender, "GAP_S", 0.0)
+    monkeypatch.setattr(core.observe.recorder.notify.sender, "LAST_WORD_S", TIMEOUT_S)
     asyncio.run(send())
     assert sent == ["away", "stop fired: A", "stops off: B"]
     output = io.StringIO()

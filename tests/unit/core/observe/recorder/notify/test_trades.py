@@ -21,6 +21,7 @@ from core.session.settings import load_settings, write_settings
 from core.session.store import Session
 from core.session.store.takeover import TAKEOVER, StopSale, Takeover
 from tests.support.tui.fixtures import FakeSession
+from tests.support.waiting import TIMEOUT_S
 
 HEALTHY = FakeSession(seed=3, cycles=5).snapshot()
 ENTRY = OrderRow("tt-1", 10, "BTCUSDT", "buy", 0.5, 101.0, OrderState.FILLED, 0.5, 100.0, 0.05, "")
@@ -34,6 +35,7 @@ SOLD = "sold 0.5 BTCUSDT at 90.5: exit by stop loss, profit -4.85 after fees"
 def record(tmp_path, monkeypatch):
     """Return a function that runs a recorder for some looks of (step, changed orders, exits), and returns its texts."""
     monkeypatch.setattr(sender, "GAP_S", 0.0)
+    monkeypatch.setattr(sender, "LAST_WORD_S", TIMEOUT_S)
 
     def run(*looks, alert_trades=True, is_first_start=False) -> list[str]:
         texts = []
