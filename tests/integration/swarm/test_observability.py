@@ -68,10 +68,13 @@ async def export_across_a_switch(swarm: RunningSwarm, received: Received) -> int
     def cycles_received() -> int:
         return sum(span.name == ROOT for _, span in received.spans())
 
+    def has_prepared() -> bool:
+        return any(span.name == "gateway/prepare" for _, span in received.spans())
+
     with mock.patch("core.observe.client.otlp_export.time", wraps=time) as clock:
         clock.monotonic.return_value = 0.0
         exporting = asyncio.create_task(export(swarm.session, received.url, 4.0, Console(quiet=True)))
-        await until(lambda: received.requests["/v1/traces"], 60, "the first traces arrive")
+        await until(has_prepared, 60, "the trace of a prepared order arrives", every_s=0.5)
         await swarm.client.set_toggles(OPTIMISED)
         goal = cycles_received() + 20
         await until(lambda: cycles_received() >= goal, what=f"the traces of {goal} cycles", every_s=0.5)
