@@ -169,7 +169,7 @@ async def operate(logs: Path) -> list[judge.Order]:
     try:
         await desk.set_up()
         assert max(desk.ssh.logins().values()) <= 3, desk.ssh.logins()
-        status = json.loads(await desk.type("tradetui status --json"))
+        status = json.loads(await desk.type("tradetui status --json 2>/dev/null"))
         assert [each["name"] for each in status["members"] if each["state"] == "unknown"] == [], status
         assert status["leader_beside_gateway"] is False, status
         desk.check_keys()

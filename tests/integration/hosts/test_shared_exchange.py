@@ -45,7 +45,7 @@ async def rehearse(logs: Path) -> list[judge.Order]:
         return judge.read_orders(journal.read_bytes())
 
     async def active_gateways() -> list[str]:
-        members = json.loads(await run("tradetui status --json"))["members"]
+        members = json.loads(await run("tradetui status --json 2>/dev/null"))["members"]
         return [each["name"] for each in members if each["state"] == "active"]
 
     # Background commands must not keep the shell's output open.
