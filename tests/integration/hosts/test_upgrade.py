@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shutil
 import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from core.exchanges.local.events import OrderAccepted
 from core.model.rules import NEWEST_RULES
 from core.observe.client.alerts import alerts
 from core.observe.client.client import running_epoch
+from core.orders.accounting.node_book import RecoveredLog
 from core.session.store import Session
 from tests.support.processes.exchange import ExchangeProcess
 from tests.support.processes.joined_hosts import (
@@ -113,6 +115,17 @@ async def old_swarm(folder: Path, release: Path, mode: str) -> AsyncIterator[Swa
             await until(have_caught_up, PATIENCE_S, "the same log on every node")
             nodes = client.snapshot().nodes
             assert [(each.disagreements, each.accusations) for each in nodes] == [((), ())] * 4
+
+        def stored_commit_index(node: int) -> int:
+            host = hosts[f"node-{node}"]
+            copy = shutil.copy(host.folder(f"node-{node}") / "log", folder / "copied-log")
+            return RecoveredLog(host, node, copy).last_index
+
+        def are_commits_stored() -> bool:
+            return all(stored_commit_index(each.node) >= each.replica.commit_index for each in nodes)
+
+        # A Raft follower that catches up in one message stores its commit index only at the next heartbeat.
+        await until(are_commits_stored, PATIENCE_S, "the commit index in every node's log", every_s=1)
         await asyncio.gather(*map(processes.stop, MEMBERS))
         for node in range(4):
             print(check_against_exchange(hosts[f"node-{node}"], node, exchange.events()))
