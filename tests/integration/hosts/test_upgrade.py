@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
 import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -20,7 +19,6 @@ from core.exchanges.local.events import OrderAccepted
 from core.model.rules import NEWEST_RULES
 from core.observe.client.alerts import alerts
 from core.observe.client.client import running_epoch
-from core.orders.accounting.node_book import RecoveredLog
 from core.session.store import Session
 from tests.support.processes.exchange import ExchangeProcess
 from tests.support.processes.joined_hosts import (
@@ -107,25 +105,21 @@ async def old_swarm(folder: Path, release: Path, mode: str) -> AsyncIterator[Swa
         await swarm.trades()
         async with watching(operator) as client:
 
+            def commit_indices() -> list[int]:
+                return [each.replica.commit_index for each in client.snapshot().nodes if each.reachable]
+
             def have_caught_up() -> bool:
-                indices = [each.replica.commit_index for each in client.snapshot().nodes if each.reachable]
+                indices = commit_indices()
                 return len(indices) == 4 and len(set(indices)) == 1
 
+            # A Raft follower stores its commit index with the next entry, so none may still be catching up at the halt.
+            await until(lambda: len(commit_indices()) == 4, PATIENCE_S, "a status from every node")
+            goal = max(commit_indices())
+            await until(lambda: min(commit_indices(), default=0) >= goal, PATIENCE_S, "the last node's catch-up")
             await settle(client)
             await until(have_caught_up, PATIENCE_S, "the same log on every node")
             nodes = client.snapshot().nodes
             assert [(each.disagreements, each.accusations) for each in nodes] == [((), ())] * 4
-
-        def stored_commit_index(node: int) -> int:
-            host = hosts[f"node-{node}"]
-            copy = shutil.copy(host.folder(f"node-{node}") / "log", folder / "copied-log")
-            return RecoveredLog(host, node, copy).last_index
-
-        def are_commits_stored() -> bool:
-            return all(stored_commit_index(each.node) >= each.replica.commit_index for each in nodes)
-
-        # A Raft follower that catches up in one message stores its commit index only at the next heartbeat.
-        await until(are_commits_stored, PATIENCE_S, "the commit index in every node's log", every_s=1)
         await asyncio.gather(*map(processes.stop, MEMBERS))
         for node in range(4):
             print(check_against_exchange(hosts[f"node-{node}"], node, exchange.events()))
