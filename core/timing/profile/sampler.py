@@ -2,15 +2,14 @@
 
 pyinstrument's hook runs at every call, which doubles the cost of Python code: of the cycle, but also of heartbeats and
 status reports. On a saturated machine those then use up most of the swarm's share, and a cycle can take five times as
-long. So a member works under the hook for at most `FULL_SAMPLING_NS`, and then only in short slices with longer rests
-between them. However busy the machine is, the member does most of its work at full speed.
+long. So a member works under the hook for at most `FULL_SAMPLING_NS`, and then only in randomly chosen slices of
+time. However busy the machine is, the member does most of its work at full speed.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
@@ -27,8 +26,8 @@ LEASE_S: Final = 5.0
 """Sampling ends this long after the last request, so a monitor that vanishes cannot leave a member slow."""
 COLLECT_WITHIN_S: Final = 20.0
 SLICE_S: Final = 0.02
-REST_FACTORS: Final = (3.0, 5.0)
-"""A rest's CPU time, as a multiple of its slice's. It is random, so that slices do not keep step with the cycles."""
+SAMPLED_SHARE: Final = 0.2
+"""The chance of each slice. A rest that depended on the work done would keep step with the cycles, and hide a cost."""
 
 
 class ProfilerBusyError(ValueError):
@@ -41,33 +40,25 @@ class _Slices:
     def __init__(self, table: SampleTable) -> None:
         self._table = table
         self._is_hooked = False
-        self._begin()
+        self._begin_slice()
 
     def stop(self) -> None:
         self._timer.cancel()
         self._unhook()
 
-    def _begin(self) -> None:
+    def _begin_slice(self) -> None:
+        if self._table.busy_ns < FULL_SAMPLING_NS or random.random() < SAMPLED_SHARE:
+            self._hook()
+        else:
+            self._unhook()
+        self._timer = asyncio.get_running_loop().call_later(SLICE_S, self._begin_slice)
+
+    def _hook(self) -> None:
         if not self._is_hooked:
             self._is_hooked = True
             self._table.skip_to_now()
             # A `Profiler` would keep every sample's frames as new strings, without their time and without a bound.
             get_stack_sampler().subscribe(self._table.add_own, desired_interval=INTERVAL_S, use_async_context=False)
-        self._timer = asyncio.get_running_loop().call_later(SLICE_S, self._end, time.thread_time())
-
-    def _end(self, start_cpu_s: float) -> None:
-        if self._table.busy_ns < FULL_SAMPLING_NS:
-            self._begin()
-            return
-        self._unhook()
-        cpu_s = time.thread_time()
-        self._rest_until(cpu_s + (cpu_s - start_cpu_s) * random.uniform(*REST_FACTORS))
-
-    def _rest_until(self, end_cpu_s: float) -> None:
-        if time.thread_time() >= end_cpu_s:
-            self._begin()
-        else:
-            self._timer = asyncio.get_running_loop().call_later(SLICE_S, self._rest_until, end_cpu_s)
 
     def _unhook(self) -> None:
         if self._is_hooked:

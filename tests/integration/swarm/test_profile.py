@@ -21,6 +21,9 @@ from tui.view import ViewBuilder
 
 pytestmark = pytest.mark.swarm
 
+PROFILE_S = 4.0
+"""The sampler rests most of the time, so it may miss a cost that occurs only in a few cycles."""
+
 
 @pytest.fixture
 def _hooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -47,7 +50,7 @@ def test_a_planted_cost_is_the_largest_work_of_its_stage_and_the_stages_are_scre
         async with running_swarm(tmp_path, toggles="b,s,m=raft") as swarm:
             await swarm.cycles(10)
             before = swarm.snapshot()
-            return ViewBuilder().update(before, before.taken_ns).table, (await swarm.client.profile(1.0))["files"]
+            return ViewBuilder().update(before, before.taken_ns).table, (await swarm.client.profile(PROFILE_S))["files"]
 
     table, files = asyncio.run(profile())
     stages_ms: Counter[str] = Counter()
@@ -56,7 +59,7 @@ def test_a_planted_cost_is_the_largest_work_of_its_stage_and_the_stages_are_scre
         stages_ms[stack[0]] += ms
         if not stack[-1].startswith("["):
             work_ms[stack[0], stack[1].partition("-")[0], "planted" if "planted" in stack else stack[-1]] += ms
-    assert work_ms.most_common(1)[0][0] == (stage, process, "planted")
+    assert work_ms.most_common(1)[0][0] == (stage, process, "planted"), work_ms.most_common(5)
     shown_ms = {plain_name(row.name): row.inclusive_ms / table.cycles for row in table.rows if row.name in STAGES}
     assert stages_ms == pytest.approx(shown_ms)
 

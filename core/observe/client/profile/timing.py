@@ -28,7 +28,7 @@ LEADERS_SHARE_MIN: Final = 0.3
 UNRESTED_MS: Final = 4 * FULL_SAMPLING_NS / 1e6
 """How long a cycle can be sampled without rests: in the strategy, the leader, a voter and the gateway."""
 RESTED_DELAY: Final = 1 / 3
-"""After that, sampling adds at most this share, because a rest is at least three times as long as a slice."""
+"""After that, sampling is assumed to add at most this share, because only about one slice in five is sampled."""
 OVERDUE_S: Final = 10.0
 USUAL_CYCLES_MIN: Final = 3
 

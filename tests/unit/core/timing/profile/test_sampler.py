@@ -1,10 +1,10 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import sys
 import threading
 import time
-from itertools import pairwise
 
 import pytest
 
@@ -43,27 +43,26 @@ def test_the_loop_and_its_workers_are_sampled_with_their_times_and_only_on_reque
     assert sampled(work) is work
 
 
-def test_a_busy_loop_runs_without_the_hook_for_most_of_a_profile(monkeypatch):
-    monkeypatch.setattr(sampler, "FULL_SAMPLING_NS", 1_000_000)
+@pytest.mark.parametrize("pause_s", [0.0, 0.005], ids=["busy", "once per cycle"])
+def test_a_cost_is_sampled_now_and_then_but_mostly_runs_without_the_hook(monkeypatch, pause_s):
+    monkeypatch.setattr(sampler, "FULL_SAMPLING_NS", 0)
+    monkeypatch.setattr(sampler, "SLICE_S", 0.002)
 
-    async def work_for_three_rests() -> list[tuple[float, bool]]:
-        """Return the CPU times at which the hook was installed or removed."""
+    async def hooked_share(cycles: int) -> float:
         member = ProcessSampler()
-        changes = [(time.thread_time(), True)]
-        while len(changes) < 7:
+        hooked = 0
+        for _ in range(cycles):
             member.execute(SAMPLE)
-            sum(range(10_000))
-            await asyncio.sleep(0)
-            is_hooked = sys.getprofile() is not None
-            if is_hooked != changes[-1][1]:
-                changes.append((time.thread_time(), is_hooked))
+            await asyncio.sleep(pause_s)
+            hooked += sys.getprofile() is not None
+            end_s = time.thread_time() + 0.003
+            while time.thread_time() < end_s:
+                sum(range(2_000))
         member.end()
-        return changes
+        return hooked / cycles
 
-    seconds = {True: 0.0, False: 0.0}
-    for (start_s, is_hooked), (end_s, _) in pairwise(asyncio.run(asyncio.wait_for(work_for_three_rests(), 30))):
-        seconds[is_hooked] += end_s - start_s
-    assert seconds[False] > 2 * seconds[True]
+    monkeypatch.setattr(sampler, "random", random.Random(1))
+    assert 0.08 < asyncio.run(hooked_share(200)) < 1 / 3
     assert sys.getprofile() is None
 
 
