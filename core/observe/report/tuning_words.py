@@ -64,6 +64,8 @@ def answer_sentences(tuner: Tuner) -> list[str]:
     """Return the two answers, each with a line to copy, followed by whatever limits them."""
     best = tuner.best
     byzantine = tuner.best_byzantine
+    if tuner.failure and not tuner.has_result:
+        return [f"The tuning ended before its first result ({tuner.failure})."]
     if best.toggles == byzantine.toggles:
         lines = [_answer_text("Fastest, and with Byzantine safety", best, tuner)]
     else:

@@ -55,7 +55,7 @@ def test_any_key_ends_the_tuning_and_the_trial_is_taken_back(keys):
         await pilot.press(*keys)
         await app.tuning.work.wait()
         await settle(app, pilot)
-        assert ("trading is halted" if "K" in keys else "ended early (stopped by hand)") in messages(app)
+        assert ("trading is halted" if "K" in keys else "first result (stopped by hand)") in messages(app)
         assert (client.session.toggles, client.pressed, app.current_mode) == (BASELINE, [], "monitor")
 
     drive(SIZES[0], body)

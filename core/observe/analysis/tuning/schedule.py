@@ -15,7 +15,9 @@ from core.observe.analysis.rhythm import BLOCK_CYCLES_MAX, trading_period
 from core.observe.analysis.tuning.search import Purpose, Trial
 
 LIMIT_S: Final = 150.0
-"""The duration of a tuning, which leaves half a minute of three for starting and stopping a swarm."""
+"""The planned duration of a tuning."""
+OVERTIME_S: Final = 15.0
+"""A tuning is cut off this long after its planned end. The rest of three minutes is for starting and stopping."""
 PACED_STEPS: Final = 600
 """If the market sets the rate, a tuning may last for this many steps, because no setting shortens them."""
 STEP_MAX_S: Final = 5.0
@@ -67,6 +69,11 @@ class Schedule:
     def left_s(self) -> float:
         limit_s = max(LIMIT_S, PACED_STEPS * self._step_s)
         return limit_s - self.since_s(self.started_ns)
+
+    @property
+    def is_over(self) -> bool:
+        """Whether another cycle like the latest one would exceed the overtime."""
+        return self.left_s + OVERTIME_S < self._latest[-1].wall_ms / 1e3
 
     def spare_s(self, trial: Trial) -> float:
         """Return how long `trial` may take, so that the trials after it and the final measurement have their time."""

@@ -39,7 +39,7 @@ TOTAL_HALF_WIDTH: Final = 0.05
 STRATEGY_SHARE_MAX: Final = 0.9
 """A strategy's switch is predicted to save the strategy's whole time, but at most this share of the cycle."""
 LARGE_GAIN_MIN: Final = 3.0
-"""A group of keys with this predicted gain is tried even if the tuning then ends late."""
+"""A group of keys with this predicted gain is tried even if no time is then left for the final measurement."""
 NO_GAIN: Final = PairedRatio(1.0, 1.0, 1.0)
 
 
@@ -126,6 +126,8 @@ class Tuner:
                 self._measure(record)
             else:
                 self._watch(record)
+            if self.schedule.is_over:
+                self.give_up("its time was up; start from faster toggles, or on an idle machine")
 
     def observe_load(self, load: OtherLoad) -> None:
         self._load = load
@@ -151,6 +153,10 @@ class Tuner:
         self._end_experiments()
 
     # Results
+
+    @property
+    def has_result(self) -> bool:
+        return any(state.result is not None for state in self.experiments)
 
     @property
     def best_byzantine(self) -> Answer:
@@ -251,8 +257,7 @@ class Tuner:
 
     def _is_indispensable(self, trial: Trial) -> bool:
         """Return whether `trial` runs even without the time for it, because most of the gain may be in it."""
-        has_result = any(state.result is not None for state in self.experiments)
-        is_large = not has_result or trial.predicted_gain >= LARGE_GAIN_MIN
+        is_large = not self.has_result or trial.predicted_gain >= LARGE_GAIN_MIN
         return trial.purpose is Purpose.TOTAL or (trial.purpose is Purpose.GROUP and is_large)
 
     def _start(self, trials: list[Trial]) -> None:

@@ -115,6 +115,20 @@ def test_slow_first_cycles_leave_time_for_both_answers(first_s):
     assert tuner.best_byzantine.gain.ratio == pytest.approx(22.05, rel=0.2)
 
 
+@pytest.mark.parametrize("slow_from_s", [0.0, 60.0])
+def test_three_minutes_hold_if_cycles_take_many_seconds(slow_from_s):
+    tuner = tune(planted(1_000.0, b=2.0), spread=0.03, load=lambda now_s: 1.0 if now_s < slow_from_s else 12.0)
+    assert duration_s(tuner) + STARTING_AND_STOPPING_S < 180.0
+    assert "its time was up" in " ".join(answer_sentences(tuner))
+    assert tuner.toggles_after.batching == (slow_from_s > 0.0)
+
+
+def test_no_setting_is_called_the_fastest_before_the_first_result():
+    tuner = tune(planted(100.0), until=lambda tuner: tuner.phase is Phase.SEARCHING)
+    tuner.give_up("stopped by hand")
+    assert answer_sentences(tuner) == ["The tuning ended before its first result (stopped by hand)."]
+
+
 def test_a_tenfold_gain_is_found_under_load_that_comes_and_goes():
     tuner = tune(planted(500.0, b=5.0, c=2.0), spread=0.3, load=lambda now_s: 3.0 if now_s % 14.0 < 7.0 else 1.0)
     assert duration_s(tuner) + STARTING_AND_STOPPING_S < 180.0
