@@ -91,6 +91,8 @@ class ExchangeView:
     """The exchange's error if it refused a test order because of the API key."""
     read_ms: int = 0
     """The exchange's time at which `balances` arrived."""
+    clock_error_ms: float = 0.0
+    """The uncertainty of `clock_skew_ms`: half the round trip."""
 
     def holding(self, asset: str) -> Decimal:
         """Return the account's balance of an asset, including the amount locked by open orders."""
@@ -162,6 +164,7 @@ class ExchangeLook:
                 account_id=str(account.get("uid") or ""),
                 barred=tuple(row["symbol"] for row in rows if is_barred(row, account)),
                 read_ms=read_ms,
+                clock_error_ms=self._client.clock_error_ms,
             )
 
     async def _symbol_rows(self, symbols: Sequence[str]) -> list[Mapping[str, Any]]:
@@ -250,7 +253,7 @@ def smallest_quantity(rules: SymbolRules, price: Decimal) -> Decimal:
 
 def clock_trouble(view: ExchangeView) -> str:
     """Return a message if the clock skew would make the exchange refuse orders; otherwise an empty string."""
-    if abs(view.clock_skew_ms) <= SKEW_MS_MAX:
+    if abs(view.clock_skew_ms) - view.clock_error_ms <= SKEW_MS_MAX:
         return ""
     return (
         f"the venue's clock is {view.clock_skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"

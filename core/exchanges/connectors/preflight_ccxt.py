@@ -80,14 +80,14 @@ class CcxtLook:
         except (KeyError, TypeError, ArithmeticError) as error:
             raise ConnectorError(f"{self._venue.exchange} sent an unreadable response: {error!r}") from error
 
-    async def _prepare(self) -> float:
-        """Adopt the exchange's clock if it differs, and load the markets. Return the clock's skew."""
-        skew_ms = await self._clock_skew_ms()
-        if abs(skew_ms) > SKEW_MS_MAX:
+    async def _prepare(self) -> tuple[float, float]:
+        """Adopt the exchange's clock if it differs, and load the markets. Return the clock's skew and its error."""
+        skew_ms, error_ms = await self._measure_clock()
+        if abs(skew_ms) - error_ms > SKEW_MS_MAX:
             use_clock(self._exchange, lambda: time.time_ns() // 1_000_000 + round(skew_ms))
         await self._exchange.load_markets()
         self._markets = {name: spot_market(self._exchange, name, QUOTE) for name in self._symbols}
-        return skew_ms
+        return skew_ms, error_ms
 
     async def _bot_orders(self, symbol: str) -> list[BotOrder]:
         if not self._markets:
@@ -115,7 +115,7 @@ class CcxtLook:
 
     async def _view(self) -> ExchangeView:
         exchange = self._exchange
-        skew_ms = await self._prepare()
+        skew_ms, error_ms = await self._prepare()
         tickers = [await exchange.fetch_ticker(market["symbol"]) for market in self._markets.values()]
         balance = await exchange.fetch_balance()
         account = balance["info"] if exchange.id.startswith("binance") else {}
@@ -131,15 +131,17 @@ class CcxtLook:
             account_id=str(account.get("uid") or ""),
             barred=tuple(name for name, each in self._markets.items() if is_barred(each.get("info") or {}, account)),
             read_ms=round(time.time() * 1e3 + skew_ms),
+            clock_error_ms=error_ms,
         )
 
-    async def _clock_skew_ms(self) -> float:
+    async def _measure_clock(self) -> tuple[float, float]:
         if not self._exchange.has.get("fetchTime"):
-            return 0.0
+            return 0.0, 0.0
         await self._exchange.fetch_time()  # the first request opens the connection
         before = time.time_ns() / 1e6
         theirs = float(await self._exchange.fetch_time())
-        return theirs - (before + time.time_ns() / 1e6) / 2
+        after = time.time_ns() / 1e6
+        return theirs - (before + after) / 2, (after - before) / 2
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
         """Return no objection, because ccxt has no test orders."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -16,8 +17,8 @@ from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
 from core.commands.launch.start import check_data, take_from_exchange
-from core.exchanges.connectors.connector import ConnectorError
-from core.exchanges.connectors.preflight import Balance, ExchangeLook, settings_from
+from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError
+from core.exchanges.connectors.preflight import Balance, ExchangeLook, clock_trouble, settings_from
 from core.exchanges.connectors.view import view_exchange
 from core.market.load import load_market
 from core.session.genesis import starting_portfolio
@@ -25,12 +26,6 @@ from core.session.settings import ConfigError, load_settings
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
 from tests.support.waiting import TIMEOUT_S
-
-
-@pytest.fixture(autouse=True)
-def _tolerate_slow_responses(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Keep a stall during the request for the exchange's time from counting as a clock that is off."""
-    monkeypatch.setattr("core.exchanges.connectors.preflight.SKEW_MS_MAX", 1_000 * TIMEOUT_S)
 
 
 @contextmanager
@@ -93,6 +88,20 @@ def test_doctor_tells_the_exchange_s_own_words(tmp_path: Path, monkeypatch: pyte
     with served(exchange):
         assert not doctor_venue(settings_at(exchange, tmp_path, monkeypatch, symbols=1), console)
     assert "would be rejected: -2015 Invalid API-key, IP, or permissions" in " ".join(console.export_text().split())
+
+
+@pytest.mark.slow
+def test_a_slow_response_is_not_taken_for_a_wrong_clock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def late_time(params: object) -> object:
+        time.sleep(2.2 * SKEW_MS_MAX / 1e3)
+        return {"serverTime": time.time_ns() // 1_000_000}
+
+    exchange = ScriptedExchange()
+    exchange.methods["time"] = late_time
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        view = view_exchange(given, check_data(given))
+    assert clock_trouble(replace(view, clock_skew_ms=SKEW_MS_MAX + view.clock_error_ms + 1.0))
 
 
 def test_doctor_wants_an_address() -> None:
