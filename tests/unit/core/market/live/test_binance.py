@@ -21,7 +21,7 @@ from core.model.market.errors import MarketDataError
 from core.model.market.spec import Instruments
 from core.session.settings import Settings, load_settings
 from tests.support.venue.exchange_session import running_exchange
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT_S, until
 
 TRADED = Instruments(("BTCUSDT", "ETHUSDT"), 0.0, 0.0, (0.01, 0.01), (0.001, 0.001), (1, 1))
 
@@ -140,20 +140,16 @@ def test_what_the_exchange_has_against_a_market_is_said(
 
 def test_after_a_429_nothing_is_asked_before_its_time(tmp_path: Path) -> None:
     async def sitting() -> None:
-        async with running_exchange(tmp_path, "--bar", "1s", "--weights", "3/1d") as (venue, address):
+        async with running_exchange(tmp_path, "--bar", "1s", "--weights", "6000/1m") as (venue, address):
             pause = Pause(tmp_path / "pause")
             markets = [BinanceMarket(f"http://{address}", TRADED, pause=pause) for _ in range(2)]
-
-            async def ask_on() -> None:
-                while True:
-                    await markets[0].clock_ms()
-
-            with pytest.raises(SourceError) as refused:
-                await ask_on()
-            assert 0.0 < refused.value.wait_s <= 86_400.0
-            assert Pause(tmp_path / "pause").refusal() == (429, refused.value.wait_s), "other processes report it"
             limits = venue.api.limits
             assert limits is not None
+            limits.throttled_until_ms = await markets[0].clock_ms() + 600_000
+            with pytest.raises(SourceError) as refused:
+                await markets[0].clock_ms()
+            assert 600.0 - TIMEOUT_S < refused.value.wait_s <= 600.0
+            assert Pause(tmp_path / "pause").refusal() == (429, refused.value.wait_s), "other processes report it"
             banned_before = limits.banned_until_ms
             for market in markets * 20:
                 with pytest.raises(SourceError, match="asked for a pause in requests"):
