@@ -29,7 +29,12 @@ def run_pnl(arguments: argparse.Namespace, console: Console) -> int:
     with gathered(session, trading_parts(session), console, local=arguments.local) as found, _without_collections():
         found.warn(console)
         earnings = Earnings(read_ledger(found.session, found.last_step))
+        _write_files(earnings, arguments)  # The command ends at once if a reader such as `head` closes the output.
         earnings.show(console)
+    return 0
+
+
+def _write_files(earnings: Earnings, arguments: argparse.Namespace) -> None:
     if arguments.json is not None:
         write_json(arguments.json, earnings.to_dict())
     if arguments.round_trips is not None:
@@ -37,7 +42,6 @@ def run_pnl(arguments: argparse.Namespace, console: Console) -> int:
             write_table(arguments.round_trips, ROUND_TRIP_COLUMNS, earnings.trip_rows(), overwrite=True)
         except OSError as error:
             raise SessionError(f"--round-trips {arguments.round_trips} cannot be written: {error.strerror}") from error
-    return 0
 
 
 @contextlib.contextmanager
