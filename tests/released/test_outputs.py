@@ -10,7 +10,7 @@ import pytest
 from tests.released.interface import read
 from tests.released.outputs import RECORDERS, SNAPSHOT, shape, shape_breaks
 
-ACCEPTED = ("[].exact_fault: removed", "whole_account: removed", "low_investment: removed")
+ACCEPTED: tuple[str, ...] = ()
 """Deliberate differences, by their endings. CHANGELOG.md lists each."""
 MARKS = {
     "program": pytest.mark.slow,
