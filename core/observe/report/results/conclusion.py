@@ -22,6 +22,7 @@ from core.observe.report.toggle_names import option_name
 
 KEYS_NAMED: Final = 3
 ROUGH_FACTOR_MIN: Final = 2.0
+_UNTIMED_CODE: Final = "code outside the timed stages"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,7 +148,7 @@ def _key_gain(row: ResultRow, words: ResultWords) -> str:
 
 def _stage_name(span: str, loop: Loop) -> str:
     if span == UNTIMED:
-        return "code outside the timed stages"
+        return _UNTIMED_CODE
     return STAGES[span].name if loop.is_swarm else plain(short_names(loop.spans).get(span, span))
 
 
@@ -161,7 +162,7 @@ def _next_step(conclusion: Conclusion, words: ResultWords) -> str:
             caveat = " Raft trusts every node." if gives_up_safety else ""
             return f"Next: switch to {words.label(step)} (measured: {change_text(interval)}).{caveat}"
         case Halving():
-            part = plain(own_time_name(step.span))
+            part = _UNTIMED_CODE if step.span == UNTIMED else plain(own_time_name(step.span))
             return f"Next: optimise {part} (predicted: {step.gain.in_words()} faster if it is halved)."
     return ""
 

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from core.model.conditions import Condition
+from core.model.loop import UNTIMED
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, parse_toggles
 from core.observe.analysis.adviser import Goal, Suggestion
@@ -16,6 +17,7 @@ from core.observe.analysis.designs import toggle_design
 from core.observe.analysis.results.log import ResultLog
 from core.observe.analysis.results.measures import Basis
 from core.observe.analysis.results.table import build_results
+from core.observe.report.results.conclusion import conclusion_text
 from tests.support.recorded import loads
 from tests.support.sessions.sitting import SNAPSHOT, Sitting
 
@@ -150,3 +152,10 @@ def test_changing_load_seldom_hides_a_tenfold_gain_or_invents_one():
     assert all(each.total.interval.low < 10.0 < each.total.interval.high for each in tenfold)
     assert all(each.has_load_changed for each in tenfold if not 5.0 < each.total.interval.ratio < 20.0)
     assert sum(each.total.is_clear for each in under_changing_load(1.0, 40)) <= 2
+
+
+def test_time_outside_the_stages_is_named_in_the_next_step():
+    sitting = Sitting().run("s", 100.0).run("baseline", 100.0)
+    conclusion = sitting.conclusion()
+    untimed = replace(conclusion, next_step=conclusion.next_step._replace(span=UNTIMED))
+    assert "optimise code outside the timed stages (" in conclusion_text(untimed, sitting.words().loop).next_step
