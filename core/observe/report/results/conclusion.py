@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import astuple, dataclass
+from math import prod
 from typing import Final
 
 from core.model.loop import UNTIMED, Loop, short_names
@@ -129,11 +130,13 @@ def _keys(conclusion: Conclusion, words: ResultWords) -> str:
         return ""
     changed = changed_keys(conclusion.first, conclusion.last)
     named = conclusion.keys[:KEYS_NAMED]
+    others = [key for key in changed if not any(key in row.keys for row in named)]
     is_one_step = len(changed) == 1 or any(row.keys == changed for row in named)
-    if is_one_step or not named or total.after.cycle_ms >= total.before.cycle_ms:
+    explained_ms = total.before.cycle_ms / prod(row.clear_ratio for row in conclusion.keys)
+    others_gain_more = bool(others and named) and explained_ms > named[0].clear_ratio * total.after.cycle_ms
+    if is_one_step or not named or others_gain_more or total.after.cycle_ms >= total.before.cycle_ms:
         return f"Changed: {words.change_name(conclusion.first, conclusion.last)}."
     gains = [_key_gain(row, words) for row in named]
-    others = [key for key in changed if not any(key in row.keys for row in named)]
     rest = f" Also changed: {', '.join(others)}." if others else ""
     return f"Largest {'gains' if len(gains) > 1 else 'gain'}: {listed(gains)}.{rest}"
 

@@ -99,6 +99,12 @@ def test_the_next_step_is_the_best_advice_that_no_measurement_refutes():
     assert sitting.text(advice=advice[:1]).next_step.endswith("× faster if it is halved).")
 
 
+def test_a_small_gain_is_not_called_the_largest_if_unmeasured_keys_gave_the_rest():
+    sitting = Sitting().run("b,o", 10.0, count=2).trial("b,o", "b,o,s", (10.0, 8.0)).run("b,o,s", 8.0)
+    assert [row.keys for row in sitting.conclusion().keys] == [("s",)]
+    assert sitting.text().keys.startswith("Changed: ")
+
+
 def test_later_fills_are_noted_and_are_no_next_step():
     sitting = Sitting(order_times=OrderTimes((100.0,))).run("c", 10.0, order_times=OrderTimes((900.0,)))
     assert sitting.text().warning == "Note: fills come 9.0× later."
