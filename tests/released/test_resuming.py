@@ -97,7 +97,7 @@ def assert_exact(swarm: VirtualSwarm, *, coins: float, paid: float) -> None:
     assert snapshot.equity == pytest.approx(100_000 + profit, abs=0.03)
 
 
-@pytest.mark.parametrize("name", ["0.7-stop", "1.0-stop"])
+@pytest.mark.parametrize("name", ["0.7-stop", "1.0-stop", "1.1-stop"])
 def test_a_live_session_keeps_its_position_and_its_resting_stop_order(name: str, tmp_path: Path) -> None:
     async def trade() -> None:
         async with stored_account(name, tmp_path) as (account, session):

@@ -216,6 +216,8 @@ SESSIONS: dict[str, Callable[[], None]] = {
     "0.7-stop": partial(_live, "AAAUSDT", has_stop=True),
     "1.0-recorded": partial(_recorded, toggles="optimised,m=bft", checkpoint_interval_entries=16),
     "1.0-stop": partial(_live, "AAAUSDT", has_stop=True),
+    "1.1-recorded": partial(_recorded, toggles="optimised,m=bft", checkpoint_interval_entries=16),
+    "1.1-stop": partial(_live, "AAAUSDT", has_stop=True),
 }
 
 
