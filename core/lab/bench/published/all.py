@@ -38,7 +38,8 @@ PATTERNS = (1_000, 10_000, 100_000, 1_000_000)
 """Library sizes at which the kernel is timed alone: from about 100,000, a cycle would exceed the heartbeat timeout."""
 SHORT_LIMIT_S = 18.5 * 60
 """Time limit of `bench all --short`."""
-SHORT_TASK_LIMIT_S = 360.0
+SHORT_TASK_LIMIT_S = 720.0
+"""Leaves time for other tasks if one hangs. A task cannot be resumed, so the longest must fit on a slow machine."""
 
 
 @dataclass(frozen=True, slots=True)
