@@ -92,8 +92,9 @@ def test_what_a_byzantine_leader_knows_of_its_peers_is_old_and_is_not_drawn_as_m
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_a_member_that_was_never_heard_has_its_row(size):
     async def session():
-        app, client = monitor()
-        client.session.unheard = {3}
+        _, client = monitor()
+        client.session.unheard = {3}  # A monitor reads its first snapshot when it is created.
+        app = MonitorApp(client, Path("profiles"), clock_ns=lambda: client.session.now_ns, tick_s=0.0)
         async with app.run_test(size=size) as pilot:
             first = await settle(app, pilot)
             await pilot.press(KEY_OF_SCREEN["swarm"], "tab")
