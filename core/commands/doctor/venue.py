@@ -75,7 +75,7 @@ async def _findings(look: ExchangeLook | CcxtLook, settings: Settings) -> list[F
 def _account(view: ExchangeView, settings: Settings) -> Iterator[Finding]:
     yield "connection", True, "the exchange responds and accepts the API key"
     trouble = "" if settings.market else clock_trouble(view)  # A live market uses the exchange's clock.
-    yield "clock", not trouble, trouble or f"{view.clock_skew_ms:+.0f} ms from this machine's clock"
+    yield "clock", not trouble, trouble or f"{view.clock_skew.ms:+.0f} ms from this machine's clock"
     yield "limits", True, "; ".join(view.limits) or "the exchange reports no rate limits"
     yield "account", view.can_trade, f"{view.kind}, {'may' if view.can_trade else 'may not'} trade"
     assets = dict.fromkeys([view.symbols[0].quote, *(rules.base for rules in view.symbols)])

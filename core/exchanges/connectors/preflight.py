@@ -18,7 +18,8 @@ from typing import Any, Final
 from core.exchanges.connectors.binance.client import BinanceClient, error_text, result_of
 from core.exchanges.connectors.binance.commission_rates import CommissionRates
 from core.exchanges.connectors.binance.connection import BinanceWire
-from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError, reading
+from core.exchanges.connectors.clock_skew import ClockSkew
+from core.exchanges.connectors.connector import ConnectorError, reading
 from core.exchanges.connectors.live_venue import venue_address, venue_credentials
 from core.exchanges.connectors.settings import GatewaySettings
 from core.exchanges.protocols.api_path import PATH
@@ -74,7 +75,7 @@ class BotOrder:
 class ExchangeView:
     """What an exchange reported about itself and the account."""
 
-    clock_skew_ms: float
+    clock_skew: ClockSkew
     symbols: tuple[SymbolRules, ...]
     prices: tuple[Decimal, ...]
     """The recent price of each symbol; 0 if the exchange does not report it."""
@@ -91,8 +92,6 @@ class ExchangeView:
     """The exchange's error if it refused a test order because of the API key."""
     read_ms: int = 0
     """The exchange's time at which `balances` arrived."""
-    clock_error_ms: float = 0.0
-    """The uncertainty of `clock_skew_ms`: half the round trip."""
 
     def holding(self, asset: str) -> Decimal:
         """Return the account's balance of an asset, including the amount locked by open orders."""
@@ -146,7 +145,7 @@ class ExchangeLook:
         with reading("exchangeInfo"):
             rules = [symbol_rules_of(row) for row in rows]
         account = await self._client.ask("account.status", {"omitZeroBalances": True})
-        read_ms = round(time.time() * 1e3 + self._client.clock_skew_ms)
+        read_ms = round(time.time() * 1e3 + self._client.clock_skew.ms)
         prices = [await self._price(symbol) for symbol in self._symbols]
         info = await self._client.ask("exchangeInfo", {"symbol": self._symbols[0]}, is_signed=False)
         with reading("account.status"):
@@ -154,7 +153,7 @@ class ExchangeLook:
                 row["asset"]: Balance(Decimal(row["free"]), Decimal(row["locked"])) for row in account["balances"]
             }
             return ExchangeView(
-                self._client.clock_skew_ms,
+                self._client.clock_skew,
                 tuple(rules),
                 tuple(prices),
                 tuple(map(_limit_text, info.get("rateLimits", ()))),
@@ -164,7 +163,6 @@ class ExchangeLook:
                 account_id=str(account.get("uid") or ""),
                 barred=tuple(row["symbol"] for row in rows if is_barred(row, account)),
                 read_ms=read_ms,
-                clock_error_ms=self._client.clock_error_ms,
             )
 
     async def _symbol_rows(self, symbols: Sequence[str]) -> list[Mapping[str, Any]]:
@@ -253,10 +251,10 @@ def smallest_quantity(rules: SymbolRules, price: Decimal) -> Decimal:
 
 def clock_trouble(view: ExchangeView) -> str:
     """Return a message if the clock skew would make the exchange refuse orders; otherwise an empty string."""
-    if abs(view.clock_skew_ms) - view.clock_error_ms <= SKEW_MS_MAX:
+    if not view.clock_skew.is_excessive:
         return ""
     return (
-        f"the venue's clock is {view.clock_skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"
+        f"the venue's clock is {view.clock_skew.ms:.0f} ms off this machine's clock; synchronise this machine's clock"
     )
 
 

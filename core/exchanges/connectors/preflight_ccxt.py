@@ -12,7 +12,8 @@ from typing import Any, Final, TypeVar
 from core.exchanges.connectors.ccxt.exchange import CcxtVenue, ccxt_pro, new_exchange, said, use_clock
 from core.exchanges.connectors.ccxt.messages import rules_of
 from core.exchanges.connectors.ccxt.order_ids import may_be_ours, ways_of
-from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError
+from core.exchanges.connectors.clock_skew import ClockSkew
+from core.exchanges.connectors.connector import ConnectorError
 from core.exchanges.connectors.live_venue import VenueAddress, venue_address, venue_credentials
 from core.exchanges.connectors.preflight import ORDERS_LISTED, Balance, BotOrder, ExchangeView, is_barred
 from core.exchanges.connectors.settings import GatewaySettings
@@ -80,14 +81,14 @@ class CcxtLook:
         except (KeyError, TypeError, ArithmeticError) as error:
             raise ConnectorError(f"{self._venue.exchange} sent an unreadable response: {error!r}") from error
 
-    async def _prepare(self) -> tuple[float, float]:
-        """Adopt the exchange's clock if it differs, and load the markets. Return the clock's skew and its error."""
-        skew_ms, error_ms = await self._measure_clock()
-        if abs(skew_ms) - error_ms > SKEW_MS_MAX:
-            use_clock(self._exchange, lambda: time.time_ns() // 1_000_000 + round(skew_ms))
+    async def _prepare(self) -> ClockSkew:
+        """Adopt the exchange's clock if it differs, and load the markets."""
+        skew = await self._measure_clock()
+        if skew.is_excessive:
+            use_clock(self._exchange, lambda: time.time_ns() // 1_000_000 + round(skew.ms))
         await self._exchange.load_markets()
         self._markets = {name: spot_market(self._exchange, name, QUOTE) for name in self._symbols}
-        return skew_ms, error_ms
+        return skew
 
     async def _bot_orders(self, symbol: str) -> list[BotOrder]:
         if not self._markets:
@@ -115,13 +116,13 @@ class CcxtLook:
 
     async def _view(self) -> ExchangeView:
         exchange = self._exchange
-        skew_ms, error_ms = await self._prepare()
+        skew = await self._prepare()
         tickers = [await exchange.fetch_ticker(market["symbol"]) for market in self._markets.values()]
         balance = await exchange.fetch_balance()
         account = balance["info"] if exchange.id.startswith("binance") else {}
         places_stops = ways_of(self._venue.exchange).stops is not None
         return ExchangeView(
-            skew_ms,
+            skew,
             tuple(rules_of(name, market, places_stops=places_stops) for name, market in self._markets.items()),
             tuple(Decimal(ticker["last"] or 0) for ticker in tickers),
             (),
@@ -130,18 +131,16 @@ class CcxtLook:
             _balances(balance),
             account_id=str(account.get("uid") or ""),
             barred=tuple(name for name, each in self._markets.items() if is_barred(each.get("info") or {}, account)),
-            read_ms=round(time.time() * 1e3 + skew_ms),
-            clock_error_ms=error_ms,
+            read_ms=round(time.time() * 1e3 + skew.ms),
         )
 
-    async def _measure_clock(self) -> tuple[float, float]:
+    async def _measure_clock(self) -> ClockSkew:
         if not self._exchange.has.get("fetchTime"):
-            return 0.0, 0.0
+            return ClockSkew()
         await self._exchange.fetch_time()  # the first request opens the connection
         before = time.time_ns() / 1e6
         theirs = float(await self._exchange.fetch_time())
-        after = time.time_ns() / 1e6
-        return theirs - (before + after) / 2, (after - before) / 2
+        return ClockSkew.measured(theirs, sent_ms=before, received_ms=time.time_ns() / 1e6)
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
         """Return no objection, because ccxt has no test orders."""

@@ -290,7 +290,7 @@ class Predecessors:
 
     def _lookup(self, earlier: Earlier, passed_on: Collection[str] = ()) -> OrderLookup:
         instruments = {at for at, symbol in enumerate(earlier.books().symbols) if symbol in passed_on}
-        return OrderLookup(earlier.books(), self._settings, self._view.clock_skew_ms, passed_on=instruments)
+        return OrderLookup(earlier.books(), self._settings, self._view.clock_skew.ms, passed_on=instruments)
 
     def _settle(self, earlier: Earlier, passed_on: Collection[str]) -> None:
         requests = []
@@ -305,7 +305,7 @@ class Predecessors:
             asyncio.run(self._lookup(earlier, passed_on).settle(requests))
         self.settled.append(earlier)
         self.warnings += [end_text(each, earlier.name) for each in books.ended_stops]
-        last_fill_s = min(time.time(), (books.last_fill_ms - self._view.clock_skew_ms) / 1e3)
+        last_fill_s = min(time.time(), (books.last_fill_ms - self._view.clock_skew.ms) / 1e3)
         self.balances_final_s = max(self.balances_final_s, last_fill_s + HISTORY_LAG_MS_MAX / 1e3)
 
     def _listed(self, earlier: Earlier, symbols: set[str]) -> str:

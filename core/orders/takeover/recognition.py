@@ -75,7 +75,7 @@ def _prove(account: Account, swarms: Sequence[KnownSwarm], *, settings: Settings
             had_one_key = read_takeover(swarm.session) is not None and {swarm.account}.issuperset(swarm.resumed_on)
         except (SessionError, ConfigError):  # Another account's damage must not prevent this start.
             continue
-        if not asyncio.run(OrderLookup(books, settings, view.clock_skew_ms).is_same_account()):
+        if not asyncio.run(OrderLookup(books, settings, view.clock_skew.ms).is_same_account()):
             if books.last_filled is not None:
                 return
         elif had_one_key:

@@ -14,7 +14,8 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from core.exchanges.connectors.binance.connection import BANNED, TOO_MANY, BinanceWire, Reply
-from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError, NoAnswer, open_socket, reading
+from core.exchanges.connectors.clock_skew import ClockSkew
+from core.exchanges.connectors.connector import ConnectorError, NoAnswer, open_socket, reading
 from core.exchanges.connectors.settings import GatewaySettings
 from core.exchanges.protocols.api_path import PATH
 from core.market.live.budget.address_budget import AddressBudget
@@ -87,23 +88,16 @@ class BinanceClient:
         self._is_connected = False
         self._renewal: asyncio.TimerHandle | None = None
         self._renewing: asyncio.Task[None] | None = None
-        self.clock_skew_ms = 0.0
-        """The exchange's clock minus ours, measured at the last connect."""
-        self.clock_error_ms = 0.0
-        """The uncertainty of `clock_skew_ms`: half the round trip."""
+        self.clock_skew = ClockSkew()
+        """Measured at the last connect."""
 
     def clock_ms(self) -> int:
         """Return the estimated Unix time on the exchange's clock."""
-        return self._settings.now_ms() + round(self.clock_skew_ms)
-
-    @property
-    def is_clock_off(self) -> bool:
-        """Whether the clock skew at the last connect exceeded `SKEW_MS_MAX`, even allowing for measurement error."""
-        return abs(self.clock_skew_ms) - self.clock_error_ms > SKEW_MS_MAX
+        return self._settings.now_ms() + round(self.clock_skew.ms)
 
     def _timestamp_ms(self) -> int:
         # Preflight checks run before our clock follows the exchange's, so they must correct for the skew.
-        return self.clock_ms() if self.is_clock_off else self._settings.now_ms()
+        return self.clock_ms() if self.clock_skew.is_excessive else self._settings.now_ms()
 
     # Connections
 
@@ -174,8 +168,7 @@ class BinanceClient:
         result = await self.ask("time", None, wire)
         after = self._settings.now_ms()
         with reading("time"):
-            self.clock_skew_ms = time_ms_of(result["serverTime"]) - (before + after) / 2
-        self.clock_error_ms = (after - before) / 2
+            self.clock_skew = ClockSkew.measured(time_ms_of(result["serverTime"]), sent_ms=before, received_ms=after)
 
     async def close(self) -> None:
         """Close the connection without calling the owner's `lost`."""

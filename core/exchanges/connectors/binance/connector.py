@@ -114,7 +114,7 @@ class BinanceConnector:
     @property
     def clock_skew_ms(self) -> float:
         """The venue's clock minus ours, measured at the last connect."""
-        return self._client.clock_skew_ms
+        return self._client.clock_skew.ms
 
     # Connecting
 
@@ -137,7 +137,7 @@ class BinanceConnector:
 
     async def greet(self, wire: BinanceWire) -> None:
         """Check the venue's clock and instruments on a new connection, and subscribe to the user stream."""
-        if self._client.is_clock_off:
+        if self._client.clock_skew.is_excessive:
             raise ConnectorError(self._settings.skew_refusal(self.clock_skew_ms))
         await self._check_market(wire)
         # Our own venue can leave out the events that its responses repeat: two of an order's three messages.

@@ -38,12 +38,12 @@ from core.exchanges.connectors.ccxt.pace import PURPOSE, Purpose
 from core.exchanges.connectors.ccxt.refusals import code_of, is_definite
 from core.exchanges.connectors.ccxt.stops import ORDER_LIMITS, CcxtStops
 from core.exchanges.connectors.ccxt.stream import SeenOrders, deliver_orders, is_delivering, wait_until_subscribed
+from core.exchanges.connectors.clock_skew import ClockSkew
 from core.exchanges.connectors.connector import (
     CANNOT_REST,
     HISTORY_LAG_MS_MAX,
     LATEST_TRADES,
     PROCESSING_MS_MAX,
-    SKEW_MS_MAX,
     AccountTrade,
     Answer,
     Balances,
@@ -186,10 +186,9 @@ class CcxtConnector:
             return
         before = self._settings.now_ms()
         theirs = await exchange.fetch_time()
-        after = self._settings.now_ms()
-        skew_ms = theirs - (before + after) / 2
-        if abs(skew_ms) - (after - before) / 2 > SKEW_MS_MAX:
-            raise ConnectorError(self._settings.skew_refusal(skew_ms))
+        skew = ClockSkew.measured(theirs, sent_ms=before, received_ms=self._settings.now_ms())
+        if skew.is_excessive:
+            raise ConnectorError(self._settings.skew_refusal(skew.ms))
 
     async def _set_markets(self, exchange: Any) -> None:
         """Load only the session's markets into `exchange`, reading them again if they are too old."""

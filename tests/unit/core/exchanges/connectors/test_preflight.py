@@ -17,7 +17,8 @@ from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
 from core.commands.launch.start import check_data, take_from_exchange
-from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError
+from core.exchanges.connectors.clock_skew import SKEW_MS_MAX
+from core.exchanges.connectors.connector import ConnectorError
 from core.exchanges.connectors.preflight import Balance, ExchangeLook, clock_trouble, settings_from
 from core.exchanges.connectors.view import view_exchange
 from core.market.load import load_market
@@ -101,7 +102,8 @@ def test_a_slow_response_is_not_taken_for_a_wrong_clock(tmp_path: Path, monkeypa
     with served(exchange):
         given = settings_at(exchange, tmp_path, monkeypatch)
         view = view_exchange(given, check_data(given))
-    assert clock_trouble(replace(view, clock_skew_ms=SKEW_MS_MAX + view.clock_error_ms + 1.0))
+    too_far = replace(view.clock_skew, ms=SKEW_MS_MAX + view.clock_skew.error_ms + 1.0)
+    assert clock_trouble(replace(view, clock_skew=too_far))
 
 
 def test_doctor_wants_an_address() -> None:

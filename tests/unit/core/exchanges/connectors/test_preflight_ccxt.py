@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,9 @@ from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
 from core.commands.launch.start import check_data, take_from_exchange
+from core.exchanges.connectors.clock_skew import SKEW_MS_MAX
 from core.exchanges.connectors.factory import look_at
+from core.exchanges.connectors.view import view_exchange
 from core.session.settings import ConfigError, Settings, load_settings
 
 ccxt = pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
@@ -46,13 +49,16 @@ class Okx:
 
     def __init__(self) -> None:
         self.asked: list[str] = []
+        self.clock_delay_s = 0.0
+        self.clock_ahead_ms = 0
 
     async def fetch(self, url: str, method: str = "GET", headers: object = None, body: str | None = None) -> Any:
         parts = urlsplit(url)
         path, asked = parts.path.removeprefix("/api/v5/"), parse_qs(parts.query)
         self.asked.append(f"{method} {path}")
         if path == "public/time":
-            return {"code": "0", "data": [{"ts": str(time.time_ns() // 1_000_000)}]}
+            await asyncio.sleep(self.clock_delay_s)
+            return {"code": "0", "data": [{"ts": str(time.time_ns() // 1_000_000 + self.clock_ahead_ms)}]}
         if path == "market/ticker":
             name = asked["instId"][0]
             return {"code": "0", "data": [{"instType": "SPOT", "instId": name, "last": LAST[name], "ts": "1"}]}
@@ -118,6 +124,19 @@ def test_an_exchange_that_counts_finer_than_we_can_is_traded_in_coarser_lots(
     given = settings_at(tmp_path)
     settings, _ = take_from_exchange(given, check_data(given), print)
     assert settings.lot_sizes == "BTCUSDT=0.000001,ETHUSDT=0.00001"
+
+
+@pytest.mark.slow
+def test_a_wrong_clock_is_refused_but_a_slow_response_is_not(tmp_path: Path, okx: Okx) -> None:
+    given = settings_at(tmp_path)
+    traded = check_data(given)
+    okx.clock_delay_s = 2.2 * SKEW_MS_MAX / 1e3
+    assert view_exchange(given, traded).clock_skew.error_ms > SKEW_MS_MAX
+
+    okx.clock_delay_s = 0.0
+    okx.clock_ahead_ms = 3_600_000
+    with pytest.raises(ConfigError, match="synchronise this machine's clock"):
+        view_exchange(given, traded)
 
 
 @pytest.mark.slow

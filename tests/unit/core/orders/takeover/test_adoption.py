@@ -4,6 +4,7 @@ from decimal import Decimal
 
 import pytest
 
+from core.exchanges.connectors.clock_skew import ClockSkew
 from core.exchanges.connectors.preflight import Balance, ExchangeView
 from core.model.market.spec import Instruments
 from core.model.market.symbol_rules import Range, SymbolRules
@@ -25,7 +26,7 @@ STOP = OpenStop(
     request=OrderRequest("ts-1", 0, -1, 599, 0, TimeInForce.IOC, 7, 1, 30, 2, trigger_ticks=9505),
 )
 VIEW = ExchangeView(
-    clock_skew_ms=0.0,
+    clock_skew=ClockSkew(),
     symbols=(SymbolRules("AAA/USDT", "TRADING", "AAA", "USDT", quantity=Range(step=Decimal("0.01"))),),
     prices=(Decimal(100),),
     limits=(),

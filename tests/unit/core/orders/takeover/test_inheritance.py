@@ -9,6 +9,7 @@ import pytest
 from rich.console import Console
 
 from core.commands.swarm import takeover_questions
+from core.exchanges.connectors.clock_skew import ClockSkew
 from core.exchanges.connectors.preflight import Balance, ExchangeView
 from core.model.market.symbol_rules import Range, SymbolRules
 from core.model.proposals import Reason
@@ -20,7 +21,7 @@ from core.session.store import SessionError
 from core.session.store.takeover import Position
 
 VIEW = ExchangeView(
-    clock_skew_ms=0.0,
+    clock_skew=ClockSkew(),
     symbols=(SymbolRules("AAA/USDT", "TRADING", "AAA", "USDT", quantity=Range(step=Decimal(1))),),
     prices=(Decimal(12),),
     limits=(),

@@ -11,6 +11,7 @@ from rich.console import Console
 from core.commands.launch.start import new_session
 from core.commands.launch.sweep_run import SweepSpec
 from core.commands.research.sweep import _warn_of_outside_venue
+from core.exchanges.connectors.clock_skew import ClockSkew
 from core.model.market.spec import Instruments
 from core.model.state.signed_changes import TradingState
 from core.orders.takeover import predecessors
@@ -51,7 +52,7 @@ def earlier(settings, directory, holdings="trade", symbols=("AAA/USDT",), cessio
 
 def collect(settings, symbol="AAAUSDT"):
     account = account_of(settings, {})
-    found = Predecessors(account, settings, view=mock.MagicMock(clock_skew_ms=0), say=print)
+    found = Predecessors(account, settings, view=mock.MagicMock(clock_skew=ClockSkew()), say=print)
     found.collect(swarms_on(account), [symbol])
     return found
 

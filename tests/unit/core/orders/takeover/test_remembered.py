@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import pytest
 
+from core.exchanges.connectors.clock_skew import ClockSkew
 from core.exchanges.connectors.preflight import Balance, ExchangeView
 from core.model.market.symbol_rules import SymbolRules
 from core.model.state.remembered import RememberedValues
@@ -15,7 +16,7 @@ from core.orders.takeover.remembered import carry_values
 from core.session.settings import load_settings
 
 VIEW = ExchangeView(
-    clock_skew_ms=0.0,
+    clock_skew=ClockSkew(),
     symbols=(SymbolRules("AAAUSDT", "TRADING", "AAA", "USDT"),),
     prices=(Decimal(12),),
     limits=(),
