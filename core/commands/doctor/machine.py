@@ -176,7 +176,7 @@ def _kernels(_: Settings) -> str:
     from kernels.warm import compile_all
 
     seconds = compile_all(lambda name, done, total: None)
-    return f"{len(seconds)} kernels compile or load in {sum(seconds.values()):.1f} s"
+    return f"the swarm's {len(seconds)} kernels compile or load in {sum(seconds.values()):.1f} s"
 
 
 def _gpu(settings: Settings) -> str:
