@@ -557,9 +557,11 @@ def test_only_one_of_two_starts_takes_over_from_a_session_whose_key_is_not_on_re
     asyncio.run(trade())
 
 
-def test_a_position_and_its_resting_stop_are_taken_over_from_release_0_7(tmp_path: Path) -> None:
+@pytest.mark.ci_cases("1.0-stop")
+@pytest.mark.parametrize("name", ["0.7-stop", "1.0-stop", "1.1-stop"])
+def test_a_position_and_its_resting_stop_are_taken_over_from_a_stored_bot(name: str, tmp_path: Path) -> None:
     async def trade() -> None:
-        async with stored_account("0.7-stop", tmp_path) as (account, _):
+        async with stored_account(name, tmp_path) as (account, _):
             coins = await account.balance("AAA")
             (stop_order,) = await account.request("openOrders.status")
             successor = await account.start()
