@@ -23,6 +23,8 @@ LIBRARY_TESTS = (
     "tests/tui/test_monitor.py::test_the_main_screen_shows_what_it_must",
 )
 """They use the libraries that a run without a screen does not."""
+OF_THE_LOCKED_CCXT = f"{LIBRARY_TESTS[0]}::test_the_page_shows_what_ccxt_sends_today"
+"""That page lists the endpoints of the locked version, and another version may use others."""
 
 
 @pytest.fixture(scope="module", params=["lowest-direct", "highest"])
@@ -60,7 +62,7 @@ def test_the_allowed_versions_open_every_monitor(python: Path, tmp_path: Path) -
 
 @pytest.mark.swarm
 def test_the_allowed_versions_pass_the_tests_of_the_libraries(python: Path) -> None:
-    tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *LIBRARY_TESTS]
+    tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *LIBRARY_TESTS, "--deselect", OF_THE_LOCKED_CCXT]
     run(tests, timeout_s=1800, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": ""})
 
 
