@@ -34,6 +34,7 @@ def test_a_skipped_test_or_module_fails_with_its_reason(tmp_path, flags, code, s
     for name, source in FILES.items():
         (tmp_path / name).write_text(source, encoding="utf-8")
     command = [sys.executable, "-m", "pytest", "-ra", "-p", "tests.conftest", "--continue-on-collection-errors"]
+    command += ["--basetemp", tmp_path / "temporary"]  # Otherwise it would first delete the files of earlier runs.
     environment = os.environ | {"PYTHONPATH": str(REPOSITORY), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run([*command, *flags], cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert (done.returncode, summary in done.stdout) == (code, True), done.stdout
