@@ -461,10 +461,18 @@ def _top(rows: Sequence[Sequence[str]], start: int) -> int:
     widths = Counter(len(row) for row in rows[start:] if any(row))
     width = max(widths, key=lambda width: widths[width], default=0)
     for place, row in enumerate(rows[start:], start):
+        later = rows[place + 1 : place + 20]
+        if _is_series_header(row, later):
+            return place
         is_wide = len(row) >= max(2, width - 1) and sum(map(bool, row)) >= min(2, width)
-        if is_wide and not row[0].startswith("#") and not _is_title(row, rows[place + 1 : place + 20]):
+        if is_wide and not row[0].startswith("#") and not _is_title(row, later):
             return place
     return start
+
+
+def _is_series_header(row: Sequence[str], later: Sequence[Sequence[str]]) -> bool:
+    """Return whether `row` is like `,Close`, which pandas writes for one column with an unnamed index."""
+    return list(map(bool, row)) == [False, True] and any(len(each) == 2 and is_value(each[0]) for each in later[:1])
 
 
 def _is_title(row: Sequence[str], later: Sequence[Sequence[str]]) -> bool:

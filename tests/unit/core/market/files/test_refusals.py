@@ -158,6 +158,16 @@ def test_row_numbers_are_no_instrument(tmp_path: Path, name: str) -> None:
     assert read(path).spec.symbols == ("KO", "PEP")
 
 
+@pytest.mark.parametrize("top", [",KO", "Prices,\n,KO", ",Prices\ndate,KO"])
+def test_a_single_column_beside_an_unnamed_index_has_a_header(tmp_path: Path, top: str) -> None:
+    days = [date(2024, 1, 1) + timedelta(row) for row in range(ROWS)]
+    path = tmp_path / "a.csv"
+    path.write_text(f"{top}\n" + "".join(f"{day},60\n" for day in days), encoding="utf-8")
+    found = read(path)
+    assert found.spec.symbols == ("KO",)
+    assert found.ts_ns.tolist() == np.array(days, "datetime64[ns]").astype(np.int64).tolist()
+
+
 def test_json_of_whole_columns(tmp_path: Path) -> None:
     path = tmp_path / "a.json"
     path.write_text(json.dumps({"date": {"0": "2024-01-01"}, "close": {"0": 60}}), encoding="utf-8")
